@@ -147,10 +147,10 @@ async def serve_standby(config: NodeConfig, standby: OnDatabase, files: NodeFile
             nursery.start_soon(keep_running, "reading the certificates", follow)
         if files.audit is not None:
             nursery.start_soon(keep_running, "writing the audit log", partial(keep_audit, files.audit))
-        await _serve_standby_http(config, standby, gate)
+        await _serve_standby_http(config, standby, gate, files)
 
 
-async def _serve_standby_http(config: NodeConfig, standby: OnDatabase, gate: Gate) -> None:
+async def _serve_standby_http(config: NodeConfig, standby: OnDatabase, gate: Gate, files: NodeFiles) -> None:
     if config.admin is None and config.health is None:
         return
     from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
@@ -160,7 +160,12 @@ async def _serve_standby_http(config: NodeConfig, standby: OnDatabase, gate: Gat
         if config.admin is not None:
             hosts = host_names(config.advertise[0], config.admin[0])
             server = HttpPort(
-                None, hosts, gate, needs_tls=admin_needs_tls(config, config.admin), standby=standby
+                None,
+                hosts,
+                gate,
+                needs_tls=admin_needs_tls(config, config.admin),
+                standby=standby,
+                certificates=files.certificates,
             )
             nursery.start_soon(server.run, listeners[admin])
         if config.health is not None:

@@ -5,6 +5,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import urllib.request
 
 import pytest
 
@@ -12,7 +13,7 @@ import quorate.blocking
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.databases import a_cluster
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import environment, free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -147,11 +148,18 @@ def test_files_that_have_become_unusable_stop_neither_a_takeover_nor_a_return(
     (own / "tally.py").write_text(imports + inspect.getsource(Tally))
     monkeypatch.chdir(own)
     files = {"tls-ca": "ca.crt", "tls-cert": "app.crt", "tls-key": "app.key", "audit": "audit"}
-    for number in range(2):
-        cluster.start(number, "--machine=tally", *(f"--{flag}={own / name}" for flag, name in files.items()))
+    flags = "--machine=tally", *(f"--{flag}={own / name}" for flag, name in files.items())
+    admin = f"127.0.0.1:{free_port(1)}"
+    cluster.start(0, *flags)
+    cluster.start(1, *flags, "--admin", admin)
     create_node(own, "app", ["127.0.0.1"], 100, force=True)
     cluster.wait_for_log(1, "certificates reloaded")
     kept = shutil.move(own, tmp_path / "kept")
+    cluster.wait_for_log(1, "new certificate files are not used")
+    with urllib.request.urlopen(f"http://{admin}/metrics", timeout=GUARD_S) as answer:
+        metrics = answer.read().decode()
+    assert "quorate_certificate_refused 1" in metrics
+    assert "quorate_certificate_expires_timestamp_seconds{" in metrics
     url = cluster.url.replace("quorate:", "quorates:")
     tls = quorate.Tls(kept / "ca.crt", kept / "app.crt", kept / "app.key")
     with quorate.blocking.connect(url, tls=tls, session_timeout=GUARD_S) as client:

@@ -42,7 +42,7 @@ from quorate.shards.frontends.monitoring.health import (
     standby_checks,
     standby_text,
 )
-from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
+from quorate.shards.frontends.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
 from quorate.shards.frontends.monitoring.metrics import exposition, standby_exposition
 from quorate.shards.runtime.process.faults import Contained, keep_running
 
@@ -79,6 +79,7 @@ class HttpPort:
         only_health: bool = False,
         console: Console | None = None,
         standby: OnDatabase | None = None,
+        certificates: CertificateNews | None = None,
         conditions: Callable[[], Sequence[Check]] | None = None,
     ) -> None:
         """``node`` is None while it does not exist yet; then only health checks can be answered. ``hosts``
@@ -87,9 +88,10 @@ class HttpPort:
 
         With ``needs_tls`` the port serves HTTPS with the gate's credentials, to clients with a certificate.
         With ``only_health`` it has only the two health checks. With a ``console`` it serves the dashboard.
-        A process that may take over gives ``standby`` instead of ``node``: it has metrics, and says at ``/``
-        what it waits for. ``conditions`` replaces both."""
+        A process that may take over gives ``standby`` and ``certificates`` instead of ``node``: it has
+        metrics, and says at ``/`` what it waits for. ``conditions`` replaces both."""
         self._standby: Final = standby
+        self._certificates: Final = certificates or CertificateNews([], {})
         self._conditions: Final = conditions
         self._node: Final = node
         name = "the port for health checks" if only_health else "the admin endpoint"
@@ -205,7 +207,8 @@ class HttpPort:
 
     async def _standby_metrics(self, request: Request) -> Response:
         assert self._standby is not None
-        return Response(b"".join(standby_exposition(self._standby)), media_type=CONTENT_TYPE_LATEST)
+        parts = standby_exposition(self._standby, self._certificates)
+        return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
 
     async def _standby_page(self, request: Request) -> Response:
         assert self._standby is not None

@@ -25,7 +25,7 @@ from quorate.router.wire.status import Backup, Database
 from quorate.shards.engine.admin.status import ROLES
 from quorate.shards.frontends.monitoring.dashboard.health import Reason
 from quorate.shards.frontends.monitoring.health import is_ready, node_checks
-from quorate.shards.frontends.monitoring.measured import ApiCounts, MeasuredNode, OnDatabase
+from quorate.shards.frontends.monitoring.measured import ApiCounts, CertificateNews, MeasuredNode, OnDatabase
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.system.quotas import quotas, reached
 from quorate.shards.replica.system.state import Setting
@@ -232,12 +232,30 @@ def _in_role(status: Database, role: str, value: float | None) -> float | None:
     return value if status["role"] == role and not status["problem"] else None
 
 
+def _ends_of(news: CertificateNews) -> list[Sample]:
+    return [((file,), at_s) for file, at_s in news.first_ends.items()]
+
+
 _INFO: Final[Family[Measurement]] = Family(
     "node_info",
     "This node's name, its cluster's id, and the release that it runs. Always 1.",
     _info,
     ("node", "cluster", "version"),
     notes="Join it to other metrics, or find nodes that still run an older release.",
+)
+_CERTIFICATE_ENDS: Final[Family[Measurement]] = Family(
+    "certificate_expires_timestamp_seconds",
+    "When the first certificate in the file expires, in seconds since 1970.",
+    lambda now: _ends_of(now.node.certificates),
+    ("file",),
+    notes="Only with TLS, for the file of the node's certificate with its intermediate CAs, and for the "
+    "file of its CAs. Alert 30 days before.",
+)
+_CERTIFICATE_REFUSED: Final[Family[Measurement]] = Family(
+    "certificate_refused",
+    "Whether new certificate files cannot be used, so that the previous ones stay in use.",
+    lambda now: now.node.certificates.is_refused,
+    notes="1: `quorate status` says why. The node could not restart with these files.",
 )
 FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     _INFO,
@@ -541,20 +559,8 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         lambda now: None if now.node.audit is None else now.node.audit.is_failing,
         notes="Only with --audit. Alert above 0.",
     ),
-    Family(
-        "certificate_expires_timestamp_seconds",
-        "When the first certificate in the file expires, in seconds since 1970.",
-        lambda now: [((file,), at_s) for file, at_s in now.node.certificates.first_ends.items()],
-        ("file",),
-        notes="Only with TLS, for the file of the node's certificate with its intermediate CAs, and for the "
-        "file of its CAs. Alert 30 days before.",
-    ),
-    Family(
-        "certificate_refused",
-        "Whether new certificate files cannot be used, so that the previous ones stay in use.",
-        lambda now: now.node.certificates.is_refused,
-        notes="1: `quorate status` says why. The node could not restart with these files.",
-    ),
+    _CERTIFICATE_ENDS,
+    _CERTIFICATE_REFUSED,
     Family(
         "slots",
         "Slots of the groups that this node leads, of 16384 in the cluster.",
@@ -707,11 +713,14 @@ def exposition(node: MeasuredNode, health: Sequence[Reason] = ()) -> Iterator[by
     yield _encode(ProcessCollector(registry=None).collect())
 
 
-def standby_exposition(process: OnDatabase) -> Iterator[bytes]:
+def standby_exposition(process: OnDatabase, news: CertificateNews) -> Iterator[bytes]:
     """The same for a process on a database whose node does not run. It has no ``quorate_ready``, since it is
     not meant to serve clients."""
     info: list[Sample] = [((process.name, process.describe()["cluster"] or "", VERSION), 1)]
     yield _encode([_metric(_INFO, info)])
+    yield _encode(
+        [_metric(_CERTIFICATE_ENDS, _ends_of(news)), _metric(_CERTIFICATE_REFUSED, news.is_refused)]
+    )
     yield _of_database(process)
     yield _encode(ProcessCollector(registry=None).collect())
 
