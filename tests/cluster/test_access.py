@@ -378,6 +378,12 @@ def test_callers_of_the_grpc_api_are_listed_by_their_connections() -> None:
         assert client.status()["without_user"]["127.0.0.1"] >= 5
 
 
+def test_each_command_finds_a_user_whose_accent_is_typed_apart(secured: Secured) -> None:
+    for line in ("user set {} reader", "token create {}", "user remove {}"):
+        secured.run(*line.format("rene\u0301").split())
+    assert "ren\xe9" not in secured.run("user", "ls")
+
+
 def test_the_last_administrator_stays_and_access_control_can_be_switched_off(secured: Secured) -> None:
     assert "no administrator could get in" in secured.run("user", "remove", "root", code=1)
     assert "needs the right admin" in secured.run("access", "off", user="alice", code=7)

@@ -10,6 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
+from unicodedata import normalize
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.requests import NAMES
@@ -175,7 +176,7 @@ class AccessAdministration:
     def _remove_user(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[name]``: removes a user with all tokens."""
         check_types(arguments, [str])
-        access, name = cluster.access, arguments[0]
+        access, name = cluster.access, normalize("NFC", arguments[0])
         if name not in access.users:
             return Outcome({"name": name, "removed": False})
         users = {user: roles for user, roles in access.users.items() if user != name}
@@ -243,6 +244,7 @@ class AccessAdministration:
         token. The client has made it, so that it leaves the client's host only when it is used."""
         check_types(arguments, [str, str, str, int, str, int][: max(5, len(arguments))])
         token, access = Token(*arguments[:5]), cluster.access
+        token = token._replace(user=normalize("NFC", token.user))
         if token.user not in access.users:
             raise Refusal(f"there is no user {token.user}; `quorate user set` creates one")
         if not TOKEN_ID.fullmatch(token.id) or not _HASH.fullmatch(token.hash):
