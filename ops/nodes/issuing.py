@@ -130,6 +130,9 @@ def _revoke(directory: Path, name: str) -> int:
         .issuer_name(authority.subject)
         .last_update(now - _BACKDATED)
         .next_update(max(authority.not_valid_after_utc, now + _BACKDATED))
+        # Other tools need these to tell the lists of two CAs with one name apart (RFC 5280, section 5.2).
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
+        .add_extension(x509.CRLNumber(len(numbers)), critical=False)
     )
     for number in sorted(numbers):
         one = x509.RevokedCertificateBuilder().serial_number(number).revocation_date(now).build()

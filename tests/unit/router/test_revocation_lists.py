@@ -57,6 +57,10 @@ def test_each_ca_keeps_its_own_list_while_a_file_has_two(tmp_path):
     of_new, of_old = re.findall(rb"(?s)-----BEGIN X509 CRL.*?END X509 CRL-----\n", content)
     assert is_listed(old / "alice.crt", authorities[0] + of_old)
     assert is_listed(new / "bob.crt", authorities[1] + of_new)
+    signer = x509.load_pem_x509_crl(of_new).extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
+    assert (
+        signer.value.key_identifier == Certificate(ssl.PEM_cert_to_DER_cert(authorities[1].decode())).key_id()
+    )
 
 
 def create_chain(folder, *names):
