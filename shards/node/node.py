@@ -34,8 +34,8 @@ from quorate.primitives.errors import MachineMissing
 from quorate.router.links.link import ByteLink
 from quorate.shards.frontends.monitoring.measured import CertificateNews
 from quorate.shards.logs import log
-from quorate.shards.node.identity import check_restored_starts_alone, find_identity
-from quorate.shards.node.maintenance import jobs_of
+from quorate.shards.node.identity import Identity, check_restored_starts_alone, find_identity
+from quorate.shards.node.maintenance import follow_files, jobs_of
 from quorate.shards.node.parts import NodeFiles, Parts, Resources, span_maker
 from quorate.shards.node.platform import Platform, SystemClock, SystemPlatform
 from quorate.shards.node.self_description import waits_for
@@ -144,7 +144,7 @@ def prepared_node(config: NodeConfig) -> Iterator[NodeFiles]:
 async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) -> None:
     config, platform, storage = resources.config, resources.platform, resources.storage
     check_restored_starts_alone(config, storage.directory, storage.store)
-    identity = await find_identity(config, platform, storage.directory, resources.credentials)
+    identity = await _identify(resources)
     parts = Parts(resources, identity)
     servers = Servers(parts)
     parts.description.begin(servers.measured)
@@ -165,6 +165,19 @@ async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) 
                 storage.space.gives_up = True
             syncer.close()
             log.info("node stopped", node=config.name)
+
+
+async def _identify(resources: Resources) -> Identity:
+    """A node that waits to join takes new certificates, since the cluster may refuse its present ones."""
+    config, credentials = resources.config, resources.credentials
+    find = partial(find_identity, config, resources.platform, resources.storage.directory, credentials)
+    if credentials is None or not config.join:
+        return await find()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(follow_files, credentials, (), (), resources.certificates)
+        identity = await find()
+        nursery.cancel_scope.cancel()
+    return identity
 
 
 async def _serve(

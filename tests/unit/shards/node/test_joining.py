@@ -14,6 +14,7 @@ import trio
 from structlog.testing import capture_logs
 
 import quorate
+from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.primitives.levels import LEVEL
 from tests.helpers.devprocess import free_port
 from tests.helpers.replicas import members
@@ -161,6 +162,32 @@ async def test_a_node_that_asks_at_a_port_for_clients_says_so(place: Place) -> N
             nursery.cancel_scope.cancel()
     [reason] = [line["reason"] for line in logged if line["event"] == "cannot join yet"]
     assert reason.startswith(f"{place.founder.listen}: this is no port for nodes: give the address of --peer")
+
+
+@pytest.mark.cluster
+async def test_a_node_that_waits_to_join_takes_new_certificates(tmp_path: Path) -> None:
+    def issue(folder, name):
+        create_node(folder, name, ["127.0.0.1"], 50)
+        return quorate.Tls(folder / "ca.crt", folder / f"{name}.crt", folder / f"{name}.key")
+
+    async def correct():
+        while not any("CA" in line.get("reason", "") for line in logged):  # noqa: ASYNC110
+            await trio.sleep(0.02)
+        issue(right, "n1")
+        shutil.copytree(right, wrong, dirs_exist_ok=True)
+
+    place, right, wrong = Place(tmp_path), tmp_path / "right", tmp_path / "wrong"
+    for folder in (right, wrong):
+        create_ca(folder, 100)
+    founder = replace(place.founder, tls=issue(right, "n2"))
+    with capture_logs() as logged, trio.fail_after(GUARD_S):
+        async with members({"n2": founder}), trio.open_nursery() as nursery:
+            nursery.start_soon(correct)
+            async with running(replace(place.joiner, tls=issue(wrong, "n1"))) as client:
+                assert set(await nodes(client)) == {"n1", "n2"}
+            assert "belongs to another node" in await refusal(
+                replace(place.joiner, name="n2", data=tmp_path / "other", tls=founder.tls)
+            )
 
 
 @pytest.mark.cluster
