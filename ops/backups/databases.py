@@ -150,6 +150,8 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wai
             raise Failure(f"the cluster has never served: delete it with {journal.removal}")
         survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S))
         _describe(look)
+        if survivor.state.access.tokens:
+            notice("tokens that were revoked since then are valid again; check `quorate token ls` afterwards")
         if survivor.state.level < LEVEL:
             notice(
                 f"this also raises the cluster from level {survivor.state.level} to {LEVEL}, as `quorate "

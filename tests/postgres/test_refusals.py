@@ -167,6 +167,8 @@ def test_a_server_that_withholds_its_timeline_is_refused_with_the_reason(tmp_pat
 @pytest.mark.long("scenarios")
 def test_a_read_only_server_is_refused(cluster, server):
     with a_server(server) as replica:
+        serializable = f"{replica.url}?options=-c%20default_transaction_isolation%3Dserializable"
+        assert "read-only" in refused(cluster.launch(0, database=serializable))
         assert "read-only" in refused(cluster.launch(0, database=replica.url))
         assert "read-only" in refused(cluster.launch(0, database=f"{replica.url}?target_session_attrs=any"))
     cluster.running.clear()

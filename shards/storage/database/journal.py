@@ -160,7 +160,8 @@ def objection(look: Look, is_lossless: bool) -> str:
         return (
             f"the database went from timeline {look.head.timeline} to {look.timeline}, by a failover or a "
             "restore, and only the process that was active knows whether writes are missing; if that process "
-            f"is gone, {RECOVER}; if replication is synchronous, use --database-failover lossless"
+            f"is gone, {RECOVER}; only if it was a failover to a synchronous replica, and no restore, use "
+            "--database-failover lossless"
         )
     return witness(look)
 

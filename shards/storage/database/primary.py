@@ -312,6 +312,8 @@ def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
     said = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
     text = _reason(said.decode(errors="replace"), address)
     if result.error_field(pq.DiagnosticField.SQLSTATE) in _UNSUPPORTED:
+        if result.error_field(pq.DiagnosticField.SOURCE_FILE) == b"predicate.c":
+            raise _ReadOnly("it is read-only")  # A replica runs no query if its default is serializable.
         raise Refused(
             f"{text}; Quorate calls pg_walfile_name() and pg_postmaster_start_time() to notice failovers and "
             "restores: allow them, or choose a server that has them; on Aurora, try "
