@@ -146,7 +146,7 @@ class ConnectionState:
             with self.inbox.changed:
                 self._replies[supply] = queue
             _reply_readers[queue] = self
-        else:
+        if self.is_of_worker or not is_reply_queue(queue):  # A queue of tasks may be named by a UUID, too.
             with self.inbox.changed:
                 self._consumed[supply] = queue
             self._waker.start()
