@@ -305,8 +305,8 @@ def _about_processes(database: Database) -> list[Reason]:
                 Reason(
                     "warning",
                     f"{one['name']} lacks the machine {_join(one['lacked_machines'])}.",
-                    "It takes over only if no other standby does, and then cannot run that machine. "
-                    "Start it with --machine.",
+                    "It takes over only if no other standby does. It then cannot run that machine, and exits "
+                    "if that was called in the last seconds. Start it with --machine.",
                     "nodes",
                 )
             )

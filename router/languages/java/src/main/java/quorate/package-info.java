@@ -11,7 +11,8 @@
  * if it is too late for that. So {@code cancel} on its future waits for one answer of the service, and
  * returns false if the future has a result. The same holds for {@code orTimeout} and
  * {@code completeOnTimeout}. Use them on the call's own future: ending a later stage withdraws the call too,
- * but cannot bring back a result that is between two stages. {@code get} with a timeout withdraws nothing.
+ * but cannot bring back a result that is between two stages. Nor does it reach a call that
+ * {@code thenCompose} has started. {@code get} with a timeout withdraws nothing.
  *
  * <p><b>Order.</b> The writes that one thread starts on one partition take effect in that order. A read sees
  * the thread's earlier writes to its key, and no later ones. A call that may need several requests, such as
