@@ -18,6 +18,7 @@ from quorate.ops.integrations.clients import is_cluster_url as _is_cluster_url
 from quorate.ops.integrations.extras import needs as _needs
 
 with _needs("celery", "kombu"):
+    from kombu import connection as _connection
     from kombu.transport import TRANSPORT_ALIASES as _TRANSPORTS
     from kombu.utils import url as _url
 
@@ -53,7 +54,15 @@ def _sanitized(url: Any, *args: Any, **kwargs: Any) -> Any:
     return url if _is_cluster_url(url) and "@" not in url else _sanitize_url(url, *args, **kwargs)
 
 
+def _parsed(url: Any) -> Any:
+    """When kombu switches to the next of several URLs, it parses even one that its transport reads itself."""
+    if _is_cluster_url(url):
+        return {"transport": url.partition(":")[0].lower(), "hostname": url}
+    return _url.parse_url(url)
+
+
 _url.sanitize_url = _sanitized
+_connection.parse_url = _parsed
 
 
 def __getattr__(name: str) -> Any:

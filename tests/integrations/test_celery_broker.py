@@ -620,6 +620,14 @@ def test_a_url_with_several_hosts_survives_copies_and_banners(quorate_url: str) 
     assert Connection(quorate_url).clone().as_uri() == quorate_url
 
 
+def test_a_failover_to_the_next_url_keeps_its_hosts_and_its_query() -> None:
+    urls = ["quorate://127.0.0.1:1/shop", "quorates://127.0.0.1:2,127.0.0.1:3/shop?ca=ca.crt"]
+    connection = Connection(urls)
+    for url in reversed(urls):
+        connection.maybe_switch_next()
+        assert (connection.hostname, connection.transport_cls) == (url, url.partition(":")[0])
+
+
 def test_a_url_for_tls_names_the_certificates(tmp_path: Path) -> None:
     create_ca(tmp_path, 1)
     create_node(tmp_path, "n1", (), 1)

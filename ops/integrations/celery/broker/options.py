@@ -99,7 +99,7 @@ def read_url(client: Any) -> str:
     host: str = client.hostname or "localhost"
     if "://" in host:
         return host
-    # kombu has split the URL, as it does when it switches to the next of several.
+    # The program has given the parts one by one.
     scheme = "quorates" if client.transport_cls == "quorates" else "quorate"
     address = f"[{host}]" if ":" in host else host
     port = f":{client.port}" if client.port else ""
