@@ -44,3 +44,4 @@ def test_printed_commands_serve_the_etcd_api_and_status_names_its_alarms(
             node.end()
     restored = command("snapshot", "restore", "backup", "new", "--name", "n1", "--lock-wait", "0")
     assert " --etcd HOST:PORT --etcd 'HOST:PORT/two words'`" in restored.stderr
+    assert "leader keys belong again to their holders" in restored.stderr

@@ -186,6 +186,12 @@ def restore(
         f"restored {_line(summary)}; {restored.sessions} sessions ended; start {who} with `quorate serve "
         f"{flags}`, and if the cluster used TLS with --tls-ca, --tls-cert and --tls-key"
     )
+    if restored.etcd:
+        notice(
+            f"etcd's locks and leader keys belong again to their holders of {moment(summary.time)}: keep "
+            "their clients, such as Patroni, away until you have deleted those keys, or a previous leader "
+            "takes over"
+        )
     if restored.tokens:
         notice(
             f"{restored.tokens} tokens are valid as they were at {moment(summary.time)}: those revoked "
