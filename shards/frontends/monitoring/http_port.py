@@ -7,6 +7,7 @@ time that they may take, since they share the process with the node.
 from __future__ import annotations
 
 import socket
+import ssl
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
@@ -26,6 +27,7 @@ from starlette.routing import Route
 
 from quorate.router.addresses import numeric_address
 from quorate.router.links.network import host_of
+from quorate.router.tls.certificates import explain
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.gate.connection_limits import ClientLimits
@@ -148,6 +150,8 @@ class HttpPort:
                 if self._credentials is not None:
                     tls = self._credentials.accepting
                     secured = trio.SSLStream(cast(Any, stream), tls, server_side=True, https_compatible=True)
+                    if not await self._shake_hands(visit, secured):
+                        return
                 certify = cache(partial(self._certify, visit, secured))
                 app = ASGIWrapper(cast(Any, partial(self._handle, stream, visit, certify)))
                 await TCPServer(app, self._config, context, ConnectionState({}), secured).run()
@@ -155,6 +159,17 @@ class HttpPort:
             self._door.leave(visit)
             self._open.discard(stream)
             stream.socket.close()
+
+    async def _shake_hands(self, visit: Visit, secured: Any) -> bool:
+        """Returns whether that has worked. Records a refused certificate, which hypercorn would not."""
+        try:
+            with trio.fail_after(REQUEST_S):
+                await secured.do_handshake()
+        except (trio.BrokenResourceError, trio.TooSlowError) as error:
+            if isinstance(error.__cause__, ssl.SSLCertVerificationError):
+                self._door.refuse(visit, Denial(Cause.CERTIFICATE, explain(error.__cause__, None)))
+            return False
+        return True
 
     def _certify(self, visit: Visit, secured: Any) -> str | None:
         """Tells the door the client's certificate, after the handshake. Returns why it is refused."""

@@ -7,7 +7,7 @@ import re
 import tarfile
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from typing import Any, cast
 
@@ -30,7 +30,9 @@ from quorate.router.tls.certificates import Credentials
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.frontends.monitoring import http_port
 from quorate.shards.frontends.monitoring.http_port import HttpPort
+from quorate.shards.runtime.process.audit_file import AuditFile
 from tests.helpers.devprocess import ROOT, free_port
+from tests.helpers.pki import CLIENT, SERVER, Signed
 from tests.helpers.waiting import GUARD_S
 
 ROW = re.compile(r"^- \*\*`(quorate_\w+)`\*\* \((\w+)([^)]*)\)", re.MULTILINE)
@@ -135,11 +137,13 @@ async def test_health_checks_need_no_certificate_where_everything_else_does(tmp_
 
 
 @asynccontextmanager
-async def served(*hosts: str, credentials: Credentials | None = None) -> AsyncIterator[int]:
+async def served(*hosts: str, credentials: Credentials | None = None, audit=None) -> AsyncIterator[int]:
     """A port whose node nobody asks about."""
     async with trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        port = HttpPort(None, hosts, Gate(credentials=credentials), needs_tls=credentials is not None)
+        port = HttpPort(
+            None, hosts, Gate(credentials=credentials, audit=audit), needs_tls=credentials is not None
+        )
         nursery.start_soon(port.run, listeners)
         yield cast(Any, listeners[0]).socket.getsockname()[1]
         nursery.cancel_scope.cancel()
@@ -197,6 +201,21 @@ async def test_with_certificates_the_port_takes_only_clients_that_have_one(tmp_p
                     await stream.send_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n")
                     found = await stream.receive_some()
             assert found[:12] == answer
+
+
+async def test_a_certificate_of_another_ca_is_audited(tmp_path: Path) -> None:
+    ca, usage = Signed("CA"), (SERVER, CLIENT)
+    own = Credentials(Signed("n1", ca, usage).save(tmp_path / "own", ca.pem))
+    foreign = Credentials(Signed("n2", Signed("other"), usage).save(tmp_path / "foreign", ca.pem))
+    with closing(AuditFile(tmp_path / "audit", "n1")) as audit:
+        async with served(credentials=own, audit=audit) as port:
+            stream = await trio.open_ssl_over_tcp_stream(
+                "127.0.0.1", port, https_compatible=True, ssl_context=foreign.dialling
+            )
+            async with stream:
+                with suppress(trio.BrokenResourceError):
+                    await stream.receive_some()
+    assert "not signed by the given CA" in (tmp_path / "audit").read_text()
 
 
 async def test_clients_that_say_nothing_are_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
