@@ -143,7 +143,8 @@ async def test_a_name_in_use_and_an_emptied_directory_are_refused_without_any_ef
     text = await refusal(replace(place.joiner, name="n2"))
     assert "the name n2 belongs to another node" in text
     assert "member replace n2" in text
-    async with running(place.joiner) as client:
+    # A spare gets no vote, so the founder keeps its majority without it.
+    async with running(replace(place.joiner, spare=True)) as client:
         before = await nodes(client)
     shutil.rmtree(place.joiner.data)
     assert "the name n1 belongs to another node" in await refusal(place.joiner)
@@ -180,14 +181,14 @@ async def test_a_node_that_waits_to_join_takes_new_certificates(tmp_path: Path) 
     for folder in (right, wrong):
         create_ca(folder, 100)
     founder = replace(place.founder, tls=issue(right, "n2"))
+    twin = replace(Place(tmp_path / "other").joiner, name="n2", join=founder.peer, tls=founder.tls)
     with capture_logs() as logged, trio.fail_after(GUARD_S):
         async with members({"n2": founder}), trio.open_nursery() as nursery:
             nursery.start_soon(correct)
             async with running(replace(place.joiner, tls=issue(wrong, "n1"))) as client:
                 assert set(await nodes(client)) == {"n1", "n2"}
-            assert "belongs to another node" in await refusal(
-                replace(place.joiner, name="n2", data=tmp_path / "other", tls=founder.tls)
-            )
+                # While n1 runs: it soon votes, and then the founder alone has no majority.
+                assert "belongs to another node" in await refusal(twin)
 
 
 @pytest.mark.cluster
