@@ -21,7 +21,7 @@ from celery.exceptions import ChordError, ImproperlyConfigured, SoftTimeLimitExc
 from celery.exceptions import TimeoutError as WaitTimeout
 from kombu.exceptions import EncodeError
 
-from quorate import ReplicaConfig, Tls
+from quorate import ReplicaConfig, SessionLost, Tls
 from quorate.blocking import Client, Map, Replica
 from quorate.ops.integrations.clients import shared_client
 from quorate.ops.nodes import issuing
@@ -392,6 +392,22 @@ def test_a_chord_gets_no_result_of_an_earlier_task_with_the_same_id(app, groups,
     app.backend.mark_as_failure(second.id, KeyError(), request=second)
     with pytest.raises(ChordError, match="raised KeyError"):
         app.AsyncResult(result.id).get(GUARD_S)
+
+
+def test_a_chord_keeps_the_new_result_if_the_answer_to_its_count_is_lost(app, monkeypatch):
+    add_once = Map.add_once
+
+    def lose_answer(*arguments, **options):
+        monkeypatch.setattr(Map, "add_once", add_once)
+        add_once(*arguments, **options)
+        raise SessionLost("the session has expired")
+
+    _, (only,) = start_chord(app, 1)
+    app.backend.mark_as_done(only.id, "earlier")
+    monkeypatch.setattr(Map, "add_once", lose_answer)
+    finish(app, only, "new")
+    assert Map.add_once is add_once
+    assert [body.args for body in sent(app)] == [[["new"]]]
 
 
 def test_a_chord_gets_what_a_task_returns_after_it_has_reported_success(app):

@@ -103,8 +103,20 @@ class Chords:
             own = copy_key(key, run, task_id)
             if run and self._store(self._entries.get, own) is None:
                 store(own)
-                if not self._store(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl).is_new:
+                if self._was_counted(key, task_id):
                     self._store(self._large.remove, own)
+
+    def _was_counted(self, key: str, task_id: str) -> bool:
+        """Counts a task, and returns whether an earlier run of it has certainly done so."""
+        attempts = 0
+
+        def add(timeout: float | None) -> bool:
+            nonlocal attempts
+            attempts += 1
+            return self._entries.add_once(f"{key}.count", task_id, ttl=self._ttl, timeout=timeout).is_new
+
+        # A failed attempt may have counted the task, so only the first one can tell.
+        return not self._store(add) and attempts == 1
 
     def count(self, key: str, task_id: str, finish: Callable[[int, Shape | None], object]) -> None:
         """Counts a finished task once. After the last one, calls ``finish`` with the run and the header,
