@@ -460,9 +460,8 @@ class JobStore(BaseJobStore):
         try:
             job = self._load(_ClaimedJob, stored.value)
             if self._scheduler is not None:
-                running = getattr(self._scheduler._lookup_executor(job.executor), "_instances", {}).get(
-                    job_id, 0
-                )
+                executor = self._scheduler._lookup_executor(job.executor)
+                running = getattr(executor, "_instances", {}).get(job_id, 0)
             job.run_times, job.is_submitted, job.taken = Job._get_run_times(job, now), False, threading.Lock()
             after = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
             after.update(last=_utc(job.run_times[-1]), claim=uuid4().hex)

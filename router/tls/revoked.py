@@ -10,7 +10,7 @@ from quorate.router.tls.x509 import Certificate, Origin, issuer_of_list
 
 _LIST: Final = re.compile(rb"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", re.DOTALL)
 _COUNTED_BITS: Final = 40
-"""A serial number with more bits is random. It names one certificate, whichever of its keys a CA has used."""
+"""A serial number with more bits is random. It names one certificate, even if its CA has several keys."""
 
 Revoked = dict[tuple[bytes, int], frozenset[bytes]]
 """By the CA's name and the serial number of each revoked certificate: the key ids of the CAs that have

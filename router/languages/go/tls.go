@@ -95,7 +95,7 @@ func trust(config *tls.Config, file string) error {
 	return nil
 }
 
-// A serial number with more bits is random. It names one certificate, whichever of its keys a CA has used.
+// A serial number with more bits is random. It names one certificate, even if its CA has several keys.
 const countedBits = 40
 
 // checkList refuses a list that its CA has not signed, since a revoked certificate may be missing from it.

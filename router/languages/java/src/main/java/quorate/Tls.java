@@ -34,7 +34,7 @@ import javax.net.ssl.TrustManagerFactory;
 /** Reads the files of TLS, and refuses certificates that a list in the CA's file revokes, however old. */
 final class Tls extends PKIXCertPathChecker {
     private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2, OBJECT_ID = 6;
-    /** A serial number with more bits names one certificate, whichever of its keys a CA has used. */
+    /** A serial number with more bits names one certificate, even if its CA has several keys. */
     private static final int COUNTED_BITS = 40;
     private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
