@@ -31,7 +31,7 @@ from quorate.shards.runtime.process.certificate import (
     revocation_warning,
     usage_warning,
 )
-from quorate.shards.runtime.process.certificate_expiry import certificate_ends, end_warnings, first_ends
+from quorate.shards.runtime.process.certificate_expiry import certificate_ends
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 from quorate.shards.storage.store.space import DiskSpace
 
@@ -57,13 +57,13 @@ def jobs_of(
     parts: Parts, gateways: Sequence[GatewayUse]
 ) -> Iterator[tuple[str, Callable[[], Awaitable[object]]]]:
     """The node's jobs in the order in which they start, each with its name for the log."""
-    resources, engine, gate = parts.resources, parts.engine, parts.gate
+    resources, files, engine, gate = parts.resources, parts.resources.files, parts.engine, parts.gate
     config, platform, space = resources.config, resources.platform, resources.storage.space
     yield "ending the work of refused callers", gate.run
     yield "looking for a new administrator", partial(take_tokens, config.data, parts.cluster, gate)
-    if resources.credentials is not None:
+    if files.credentials is not None:
         hosts = config.advertise[0], config.cluster[config.name][0]
-        follow = partial(follow_files, resources.credentials, hosts, (gate, parts.mux), parts.certificates)
+        follow = partial(follow_files, files.credentials, hosts, (gate, parts.mux), parts.certificates)
         yield "reading the certificates", follow
     if space is not None:
         yield "measuring the disk's space", partial(watch_space, space, engine, parts.waker)
@@ -75,8 +75,8 @@ def jobs_of(
     if config.join:
         yield "announcing a new address", partial(announce_address, parts)
     yield "watching for expired tokens", partial(log_expired_tokens, parts.cluster)
-    if resources.audit is not None:
-        yield "writing the audit log", partial(keep_audit, resources.audit)
+    if files.audit is not None:
+        yield "writing the audit log", partial(keep_audit, files.audit)
 
 
 async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
@@ -170,7 +170,7 @@ async def follow_files(
     certificates were revoked. Warns every day of those that are refused, are revoked, end soon, lack client
     authentication, or do not name ``hosts``, the addresses that others use for this node. ``news`` always has
     the latest warnings."""
-    remind_at, reminders, previous = trio.current_time(), list[str](), ""
+    remind_at, previous = trio.current_time(), ""
     while True:
         is_new, fault = _refresh(credentials, ports)
         if is_new:
@@ -180,26 +180,22 @@ async def follow_files(
         is_settled, previous = fault in ("", previous), fault  # Other files may still be being copied.
         if is_settled and trio.current_time() >= remind_at:
             remind_at += REMIND_S
-            if not fault:
-                try:
-                    reminders = _remind(credentials.files, hosts, news)
-                except CertificateError as error:  # The files have just changed, or are pipes.
-                    fault = str(error)
-            news.warnings[:], news.is_refused = reminders, bool(fault)
-            if fault:
-                refusal = f"new certificate files are not used, the former ones stay in use: {fault}"
-                news.warnings.insert(0, refusal)
-                log.error(refusal)
+            _remind(credentials.files, hosts, fault, news)
         await trio.sleep(CERTIFICATES_S)
 
 
-def _remind(files: Tls, hosts: Sequence[str], news: CertificateNews) -> list[str]:
-    """Logs and returns the warnings about the files in use. Raises :class:`CertificateError`."""
-    ends = certificate_ends(files)
-    flaws = revocation_warning(files), naming_warning(files, hosts), usage_warning(files)
-    warnings = end_warnings(ends) + [flaw for flaw in flaws if flaw is not None]
-    news.first_ends.clear()
-    news.first_ends.update(first_ends(ends))
-    for warning in warnings:
-        log.warning(warning)
-    return warnings
+def _remind(files: Tls, hosts: Sequence[str], fault: str, news: CertificateNews) -> None:
+    """Updates and logs the warnings. While new files have a ``fault``, ``news`` describes the former ones."""
+    if not fault:
+        try:
+            ends = certificate_ends(files)
+            flaws = revocation_warning(files), naming_warning(files, hosts), usage_warning(files)
+            news.ends, news.flaws = ends, [flaw for flaw in flaws if flaw is not None]
+        except CertificateError as error:  # The files have just changed, or are pipes.
+            fault = str(error)
+    news.refusal = fault and f"new certificate files are not used, the former ones stay in use: {fault}"
+    for warning in news.warnings:
+        if warning == news.refusal:
+            log.error(warning)
+        else:
+            log.warning(warning)

@@ -66,7 +66,7 @@ async def _ask(parts: Parts, member: Address) -> None:
             join_request(resources.config),
             resources.platform.random,
             insist=False,
-            credentials=resources.credentials,
+            credentials=resources.files.credentials,
             met=met,
         )
     except (StartError, NodeRemoved) as error:

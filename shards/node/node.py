@@ -106,13 +106,7 @@ async def run_node(
             _opened_files(config) if prepared is None else nullcontext(prepared) as files,
         ):
             resources = Resources(
-                config=config,
-                platform=platform,
-                storage=storage,
-                poller=poller,
-                audit=files.audit,
-                credentials=files.credentials,
-                certificates=files.certificates,
+                config=config, platform=platform, storage=storage, poller=poller, files=files
             )
             try:
                 await _run(resources, task_status)
@@ -169,12 +163,13 @@ async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) 
 
 async def _identify(resources: Resources) -> Identity:
     """A node that waits to join takes new certificates, since the cluster may refuse its present ones."""
-    config, credentials = resources.config, resources.credentials
+    config, credentials = resources.config, resources.files.credentials
     find = partial(find_identity, config, resources.platform, resources.storage.directory, credentials)
     if credentials is None or not config.join:
         return await find()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(follow_files, credentials, (), (), resources.certificates)
+        follow = partial(follow_files, credentials, (), (), resources.files.certificates)
+        nursery.start_soon(keep_running, "reading the certificates", follow)
         identity = await find()
         nursery.cancel_scope.cancel()
     return identity
@@ -240,4 +235,4 @@ def _opened_files(config: NodeConfig) -> Iterator[NodeFiles]:
         reason = (error.strerror or str(error)).lower()
         raise StartError(f"--audit {config.audit} cannot be written: {reason}") from error
     with nullcontext() if audit is None else closing(audit):
-        yield NodeFiles(audit, credentials, CertificateNews([], {}))
+        yield NodeFiles(audit, credentials, CertificateNews())

@@ -66,9 +66,7 @@ class Resources(NamedTuple):
     platform: Platform
     storage: NodeStore
     poller: Poller
-    audit: AuditFile | None
-    credentials: Credentials | None
-    certificates: CertificateNews
+    files: NodeFiles
 
 
 class Parts:
@@ -80,7 +78,7 @@ class Parts:
         self.resources: Final = resources
         self.address: Final = identity.info.client_address
         self.ready: Final = trio.Event()
-        self.certificates: Final = resources.certificates
+        self.certificates: Final = resources.files.certificates
         self.description: Final = SelfDescription(config, platform.usage)
         self._has_peers = False
 
@@ -112,8 +110,8 @@ class Parts:
             MuxTiming(),
             network=platform.network,
             poller=resources.poller,
-            credentials=resources.credentials,
-            audit=resources.audit,
+            credentials=resources.files.credentials,
+            audit=resources.files.audit,
             announces_address=identity.may_have_new_address(self.engine.shard_map),
         )
 
@@ -131,7 +129,7 @@ class Parts:
             random=platform.random,
             settings=_engine_settings(config, platform.salt),
             process=self.description,
-            audit=self.resources.audit,
+            audit=self.resources.files.audit,
             state_changed=self._follow,
             level_raised=partial(_record_level, storage.directory),
         )
@@ -146,8 +144,8 @@ class Parts:
         return Gate(
             lambda: NO_ACCESS if engine.cluster is None else engine.cluster.access,
             news=news,
-            audit=self.resources.audit,
-            credentials=self.resources.credentials,
+            audit=self.resources.files.audit,
+            credentials=self.resources.files.credentials,
             relay_key=b"" if database is None else database.relay_key,
         )
 

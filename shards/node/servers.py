@@ -71,7 +71,7 @@ def _measured(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
         clients=parts.clients,
         peers=parts.mux,
         cluster=parts.cluster,
-        audit=parts.resources.audit,
+        audit=parts.resources.files.audit,
         certificates=parts.certificates,
         etcd={},
         etcd_alarms={},

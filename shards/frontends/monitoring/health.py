@@ -146,7 +146,7 @@ def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
     """The node's own diagnosis, which ``quorate status`` and the dashboards of all nodes ask for.
     ``dashboard`` is the URL of its dashboard."""
     disk = os.statvfs(node.data)
-    warnings = list(node.certificates.warnings)
+    warnings = node.certificates.warnings
     if node.audit is not None and node.audit.is_failing:
         warnings.append("its audit log cannot be written, so changes and refusals are missing there")
     if disk.f_favail < min(INODES_MIN, disk.f_files // 10):

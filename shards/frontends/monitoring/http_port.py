@@ -93,7 +93,7 @@ class HttpPort:
         A process that may take over gives ``standby`` and ``certificates`` instead of ``node``: it has
         metrics, and says at ``/`` what it waits for. ``conditions`` replaces both."""
         self._standby: Final = standby
-        self._certificates: Final = certificates or CertificateNews([], {})
+        self._certificates: Final = certificates or CertificateNews()
         self._conditions: Final = conditions
         self._node: Final = node
         name = "the port for health checks" if only_health else "the admin endpoint"
@@ -339,14 +339,11 @@ class Guard:
         host = headers.get(b"host", b"localhost").decode("latin-1")
         size = headers.get(b"content-length", b"0")
         # In HTTP/2 a body needs neither header. Only POST requests have theirs read.
-        is_unbounded = (scope["http_version"], scope["method"]) == (
-            "2",
-            "POST",
-        ) and b"content-length" not in headers
+        needs_size = scope["http_version"] == "2" and scope["method"] == "POST"
         refusal: Response | None = None
         if not self._is_own(host):
             refusal = _plain(f"this node is not known as {host!r}: use its address\n", 421)
-        elif b"transfer-encoding" in headers or is_unbounded:
+        elif b"transfer-encoding" in headers or (needs_size and b"content-length" not in headers):
             refusal = _plain("the request needs a content-length\n", 411)
         elif not size.isdigit() or int(size) > BODY_BYTES_MAX:
             refusal = _plain(f"the request may have a body of up to {BODY_BYTES_MAX} bytes\n", 413)

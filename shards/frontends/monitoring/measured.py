@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from quorate.router.wire.answers import DiskSpace
 from quorate.router.wire.status import Database
@@ -15,6 +15,7 @@ from quorate.shards.frontends.native import ClientServer
 from quorate.shards.replica.telemetry.counts import Durations
 from quorate.shards.runtime.peers.mux import Mux
 from quorate.shards.runtime.process.audit_file import AuditFile
+from quorate.shards.runtime.process.certificate_expiry import End, end_warnings
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 
 
@@ -79,15 +80,25 @@ class OnDatabase(Protocol):
 class CertificateNews:
     """The state of a node's certificates. The node updates it when the files change."""
 
-    __slots__ = ("first_ends", "is_refused", "warnings")
+    __slots__ = ("ends", "flaws", "refusal")
 
-    def __init__(self, warnings: list[str], first_ends: dict[str, float]) -> None:
-        self.warnings: Final = warnings
-        """Their problems, present or imminent."""
-        self.first_ends: Final = first_ends
-        """By file: when the first of its certificates ends, in seconds since 1970."""
-        self.is_refused = False
-        """Whether new files cannot be used, so that the previous ones stay in use."""
+    def __init__(self) -> None:
+        self.ends: list[End] = []
+        """When the certificates in use end."""
+        self.flaws: list[str] = []
+        """Their other problems."""
+        self.refusal = ""
+        """Why new files cannot be used, if they cannot."""
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the previous files stay in use, although there are new ones."""
+        return bool(self.refusal)
+
+    @property
+    def warnings(self) -> list[str]:
+        """All problems, present or imminent."""
+        return ([self.refusal] if self.refusal else []) + end_warnings(self.ends) + self.flaws
 
 
 class MeasuredNode(NamedTuple):

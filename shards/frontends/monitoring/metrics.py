@@ -30,6 +30,7 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.system.quotas import quotas, reached
 from quorate.shards.replica.system.state import Setting
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, CODES, CallCounts, Durations
+from quorate.shards.runtime.process.certificate_expiry import first_ends
 
 GROUPS_LISTED_MAX: Final = 256
 """Metrics of single groups are given for the groups with the lowest numbers, at most so many."""
@@ -233,7 +234,7 @@ def _in_role(status: Database, role: str, value: float | None) -> float | None:
 
 
 def _ends_of(news: CertificateNews) -> list[Sample]:
-    return [((file,), at_s) for file, at_s in news.first_ends.items()]
+    return [((file,), at_s) for file, at_s in first_ends(news.ends).items()]
 
 
 _INFO: Final[Family[Measurement]] = Family(
@@ -255,7 +256,7 @@ _CERTIFICATE_REFUSED: Final[Family[Measurement]] = Family(
     "certificate_refused",
     "Whether new certificate files cannot be used, so that the previous ones stay in use.",
     lambda now: now.node.certificates.is_refused,
-    notes="1: `quorate status` says why. The node could not restart with these files.",
+    notes="1: the log says why. The node could not restart with these files.",
 )
 FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     _INFO,

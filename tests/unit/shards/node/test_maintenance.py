@@ -95,12 +95,12 @@ async def test_a_certificate_that_works_is_not_replaced_by_one_that_does_not(
     create_node(tmp_path, "n1", (), 50)
     files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
     credentials = Credentials(files, check=NodeCertificateCheck())
-    first, news = credentials.accepting, CertificateNews([], {})
+    first, news = credentials.accepting, CertificateNews()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow_files, credentials, ["localhost"], [], news)
         await trio.sleep(5)
         assert (news.warnings, news.is_refused) == ([], False)
-        ends = dict(news.first_ends)
+        ends = list(news.ends)
 
         spoil(tmp_path)
         await trio.sleep(5)
@@ -109,7 +109,7 @@ async def test_a_certificate_that_works_is_not_replaced_by_one_that_does_not(
         assert f"{files.cert}: {reason}" in warning
         assert capsys.readouterr().err.count(warning) == 1
         assert credentials.accepting is first
-        assert (news.is_refused, news.first_ends) == (True, ends)
+        assert (news.is_refused, news.ends) == (True, ends)
 
         create_node(tmp_path, "n1", (), 50, force=True)
         await trio.sleep(5)
@@ -125,7 +125,7 @@ async def test_the_warning_about_unusable_files_lasts_exactly_as_long_as_they(
     create_ca(tmp_path, 100)
     create_node(tmp_path, "n1", (), 50)
     files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
-    news = CertificateNews([], {})
+    news = CertificateNews()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow_files, Credentials(files), ["localhost"], [], news)
         good = files.key.rename(tmp_path / "good")
@@ -135,6 +135,29 @@ async def test_the_warning_about_unusable_files_lasts_exactly_as_long_as_they(
         good.rename(files.key)
         await trio.sleep(2)
         assert (news.warnings, news.is_refused) == ([], False)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_node_that_refuses_new_files_keeps_warning_of_the_former_ones(
+    tmp_path, autojump_clock, monkeypatch, capsys
+):
+    monkeypatch.setattr("quorate.shards.node.maintenance.REMIND_S", 20.0)
+    create_ca(tmp_path, 100)
+    create_node(tmp_path, "n1", (), 10)
+    files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
+    credentials, news = Credentials(files), CertificateNews()
+    with trio.move_on_after(5):
+        await follow_files(credentials, ["localhost"], [], news)
+    (ends_soon,) = news.warnings
+
+    files.cert.write_text("no certificate")
+    async with trio.open_nursery() as nursery:  # The job starts anew when a standby takes over.
+        nursery.start_soon(follow_files, credentials, ["localhost"], [], news)
+        await trio.sleep(10)
+        assert news.warnings == [news.refusal, ends_soon]
+        capsys.readouterr()
+        await trio.sleep(20)
+        assert capsys.readouterr().err.count(ends_soon) == 1
         nursery.cancel_scope.cancel()
 
 

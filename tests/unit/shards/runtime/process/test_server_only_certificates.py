@@ -32,7 +32,7 @@ def test_a_node_starts_with_any_certificate_and_takes_no_worse_one(tmp_path, use
 
 
 async def test_a_node_warns_while_its_certificate_lacks_client_authentication(tmp_path, autojump_clock):
-    ca, news = Signed("CA"), CertificateNews([], {})
+    ca, news = Signed("CA"), CertificateNews()
     files = Signed("n1", ca, [SERVER]).save(tmp_path / "n1", ca.pem)
     credentials = Credentials(files, check=NodeCertificateCheck())
     async with trio.open_nursery() as nursery:
