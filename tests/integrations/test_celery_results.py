@@ -395,18 +395,19 @@ def test_a_chord_gets_no_result_of_an_earlier_task_with_the_same_id(app, groups,
 
 
 def test_a_chord_keeps_the_new_result_if_the_answer_to_its_count_is_lost(app, monkeypatch):
-    add_once = Map.add_once
+    add_once, faults = Map.add_once, [SessionLost("the session has expired")]
 
     def lose_answer(*arguments, **options):
-        monkeypatch.setattr(Map, "add_once", add_once)
-        add_once(*arguments, **options)
-        raise SessionLost("the session has expired")
+        answer = add_once(*arguments, **options)
+        if faults:
+            raise faults.pop()
+        return answer
 
     _, (only,) = start_chord(app, 1)
     app.backend.mark_as_done(only.id, "earlier")
     monkeypatch.setattr(Map, "add_once", lose_answer)
     finish(app, only, "new")
-    assert Map.add_once is add_once
+    assert not faults
     assert [body.args for body in sent(app)] == [[["new"]]]
 
 
