@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 import math
 import os
 import signal
@@ -20,6 +19,7 @@ import quorate.blocking
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.ops.nodes import issuing
 from quorate.ops.nodes.new_tokens import new_token
+from tests.helpers.audit_log import whole_lines
 from tests.helpers.databases import a_server
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -211,8 +211,7 @@ class Site(ExitStack):
 
     def audit(self):
         """The whole lines of all audit logs."""
-        texts = (node.audit.read_text() for node in self.nodes if node.audit.exists())
-        return [json.loads(line) for text in texts for line in text.split("\n")[:-1]]
+        return [line for node in self.nodes if node.audit.exists() for line in whole_lines(node.audit)]
 
     def errors(self):
         """The errors that the nodes have logged."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import ssl
 from collections.abc import Iterator
@@ -31,6 +30,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.logs import log
 from quorate.shards.node import maintenance
 from quorate.shards.node.offline.restoring import Wishes
+from tests.helpers.audit_log import request_lines
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -79,7 +79,7 @@ class Node:
         return self.tokens[name]
 
     def lines(self) -> list[dict[str, Any]]:
-        return [json.loads(line) for line in self.audit.read_text().splitlines()]
+        return request_lines(self.audit)
 
 
 @contextmanager

@@ -21,6 +21,7 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.ops.nodes.new_tokens import new_token
 from quorate.router.wire.connection import encode_hello
 from quorate.shards.engine.admin.status import ADDRESSES_SHOWN_MAX
+from tests.helpers.audit_log import request_lines
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -56,7 +57,7 @@ class Node(NamedTuple):
         return link
 
     def lines(self) -> list[dict[str, Any]]:
-        return [json.loads(line) for line in self.log.read_text().splitlines()]
+        return request_lines(self.log)
 
 
 @pytest.fixture(scope="module")
