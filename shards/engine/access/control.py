@@ -11,7 +11,9 @@ what was not answered, watches and waiting calls too, so that everything is chec
 ends the client's sessions that hold or wait for something that the user may not write (``holds.py``).
 
 What a user may not read does not exist for that user: its id, its name in listings, and a name that belongs
-to a type which the user may not read, are answered like those of nothing, after the same questions.
+to a type which the user may not read, are answered like those of nothing, after the same questions. So a
+request on names is checked again when its group answers: a right that ended meanwhile would make a name seem
+free.
 """
 
 from __future__ import annotations
@@ -391,11 +393,8 @@ class AccessControl:
         args = request.args
         if [type(item) for item in args[:3]] != [str, str, int]:
             return True
-        needed = Right.ADMIN if request.op == CatalogOp.DELETE else Right.WRITE
         subject = Subject(args[0], args[2], args[1])
-        if guard.right_for(subject) < needed:
-            text = self._denial(guard, subject, needed, _name(Type.CATALOG, request.op, False))
-            self._answer(origin, Code.DENIED, text)
+        if not self._may_change_name(guard, origin, subject, request.op):
             return False
         if has_asked or guard.right_for(subject._replace(type=ANY_TYPE)):
             return True
@@ -403,6 +402,15 @@ class AccessControl:
         asked = lookup_query(request.slot, request.epoch, subject.namespace, subject.name)
         found = partial(self._found, origin, waiting, subject, request.op)
         self._questions.ask(group, encode_query(asked), found)
+        return False
+
+    def _may_change_name(self, guard: Guard, origin: Origin, subject: Subject, op: int) -> bool:
+        """Whether the connection may create or delete a name now. If not, the request is answered."""
+        needed = Right.ADMIN if op == CatalogOp.DELETE else Right.WRITE
+        if guard.right_for(subject) >= needed:
+            return True
+        text = self._denial(guard, subject, needed, _name(Type.CATALOG, op, False))
+        self._answer(origin, Code.DENIED, text)
         return False
 
     def _transaction(self, request: Command, waiting: Waiting, *, has_asked: bool) -> bool:
@@ -420,7 +428,7 @@ class AccessControl:
     def _found(self, origin: Origin, waiting: Waiting, wanted: Subject, op: int, answer: bytes) -> None:
         """Goes on with a command on a name, once it is known whether the name is in use, and for what."""
         guard, code = waiting.guard, answer[0]
-        if not guard.is_open:
+        if not guard.is_open or not self._may_change_name(guard, origin, wanted, op):
             return
         if code == Code.OK:
             subject = wanted._replace(type=decode_found(decode_answer(answer).result).type)
@@ -443,6 +451,13 @@ class AccessControl:
 
     def _names_query(self, guard: Guard, origin: Origin, group: GroupId, asked: Query) -> bool:
         """Checks a question about names. :meth:`_filter` cuts the answer down to what may be read."""
+        if self._may_ask(guard, origin, asked):
+            answered = partial(self._filter, guard, origin, group, asked)
+            self._questions.ask(group, encode_query(asked), answered)
+        return False
+
+    def _may_ask(self, guard: Guard, origin: Origin, asked: Query) -> bool:
+        """Whether the connection may ask a question about names now. If not, the request is answered."""
         (namespace, name), op = asked.args[:2], asked.op
         if op == CatalogOp.LIST:
             reads = any(grant.touches(namespace, name) for grant in guard.grants)
@@ -453,13 +468,11 @@ class AccessControl:
                 guard, Subject(namespace, Type.CATALOG, name), Right.READ, _name(Type.CATALOG, op, True)
             )
             self._answer(origin, Code.DENIED, text)
-            return False
-        self._questions.ask(group, encode_query(asked), partial(self._filter, guard, origin, group, asked))
-        return False
+        return reads
 
     def _filter(self, guard: Guard, origin: Origin, group: GroupId, asked: Query, answer: bytes) -> None:
         """Passes on an answer about names, without those that the connection may not read."""
-        if not guard.is_open:
+        if not guard.is_open or not self._may_ask(guard, origin, asked):
             return
         code, revision, result = decode_answer(answer)
         namespace, name = asked.args[:2]

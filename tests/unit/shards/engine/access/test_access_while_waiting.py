@@ -12,8 +12,8 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_found
 from quorate.primitives.types.map import machine as mapops
-from quorate.primitives.wire.ids import GroupId, PrimitiveId, SlotId
-from quorate.primitives.wire.records import decode_answer, encode_command
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import Type, decode_answer, encode_command
 from quorate.router.slots import slot_of_partition
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from quorate.router.wire.watchframes import FROM_NOW, WatchRequest, encode_watch
@@ -112,6 +112,30 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
     for at, (*_, needed) in enumerate(known):
         assert answers[at] == (Code.BAD_REQUEST if needed <= right else Code.DENIED), known[at]
     assert len(ended) == len(users.far)  # This node has no replica.
+
+
+@pytest.mark.parametrize("exists", [True, False])
+@pytest.mark.parametrize("operation", ["LOOKUP", "LIST", "CREATE", "DELETE"])
+def test_a_name_does_not_seem_free_because_its_right_ended_during_the_request(
+    users: Users, operation: str, exists: bool
+) -> None:
+    """Else a read would find nothing, and a watch would report a deletion."""
+    type_ = mapops.MapMachine.TYPE
+    maps = [grant._replace(type=type_) for grant in USERS["owner"]]
+    users.log(role_record("passing", maps), user_record("passing", ["passing"]))
+    users.enter("passing")
+    name, users.slot = users.name(f"of {type_}" if exists else "free")
+    more = {"LOOKUP": [], "LIST": ["", 10, 0], "CREATE": [type_, 0, False], "DELETE": [type_]}[operation]
+    op, is_query = getattr(CatalogOp, operation), operation in ("LOOKUP", "LIST")
+    record = users.record(Type.CATALOG, CATALOG_ID, op, is_query=is_query, args=["", name, *more])
+    held = Held(users, NodePart.ACCESS)
+    assert not users.hear([record], 300)
+    users.log(role_record("passing", ()))
+    held.release()
+    [frame] = [one for one in users.received if one[4] == FrameKind.ANSWERS]
+    [(_, answer)] = decode_answers(frame[HEADER_BYTES:])
+    assert decode_answer(answer).code == Code.DENIED
+    assert b"needs the right" in decode_answer(answer).result
 
 
 def unopened(users: Users, group: GroupId) -> tuple[PrimitiveId, int, SlotId]:
