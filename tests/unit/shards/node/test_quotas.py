@@ -183,10 +183,13 @@ async def test_a_full_key_space_of_etcd_has_room_once_a_removal_is_compacted(tmp
     async with one_node(tmp_path) as replica, replica.client() as client:
         etcd = client.etcd()
         await client.admin("limits-set", "", "bytes", 1_000_000)
-        for value in (b"x" * 1_000_000, b"y" * 1000):  # A single large entry, and then very many.
+        for count in (1, 1000):  # A single large entry, and then very many.
+            puts = [quorate.EtcdPut(b"%d" % number, b"x" * (1_000_000 // count)) for number in range(count)]
             with pytest.raises(quorate.QuotaExceeded):
+                for first in range(0, count, 100):  # One at a time is too slow for a busy host.
+                    await etcd.transact([], puts[first : first + 100])
                 for number in range(100_000):
-                    await etcd.put(b"%d" % number, value)
+                    await etcd.put(f"until it is counted {number}", "")
             assert await etcd.remove_range()
             await etcd.compact((await etcd.history()).latest)
             await accepted(lambda: etcd.put("new", "is taken"))
