@@ -12,9 +12,11 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 from tests.helpers.devprocess import Run, quorate
+from tests.helpers.ports import release_ports
+from tests.helpers.progress import silence_progress
 
 if TYPE_CHECKING:
-    from quorate.testing import Node
+    from quorate.testing import Cluster, Node
 
 pytest_plugins = ["tests.completeness", "tests.parts", "tests.seeding", "tests.time_limit"]
 
@@ -47,6 +49,26 @@ def _structlog_as_before() -> Iterator[None]:
     structlog.reset_defaults()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _no_progress_lines() -> None:
+    silence_progress()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _ports_released() -> Iterator[None]:
+    yield
+    release_ports()
+
+
+@pytest.fixture(scope="session")
+def quorate_cluster() -> Iterator[Cluster]:
+    """Replaces the plugin's cluster, whose balancer would undo one test's failover during the next test."""
+    from tests.helpers.steady import steady_cluster
+
+    with steady_cluster() as running:
+        yield running
+
+
 @pytest.fixture
 def interrupts_heeded() -> Iterator[None]:
     """Raises KeyboardInterrupt for interrupts, as in a program started from a terminal."""
@@ -58,9 +80,9 @@ def interrupts_heeded() -> Iterator[None]:
 @pytest.fixture(scope="module")
 def node() -> Iterator[Node]:
     """A cluster of one node for the tests of a file."""
-    from quorate.testing import cluster  # Which tests of single parts need not load.
+    from tests.helpers.steady import steady_cluster  # Which tests of single parts need not load.
 
-    with cluster(1) as running:
+    with steady_cluster(1) as running:
         yield running.nodes[0]
 
 

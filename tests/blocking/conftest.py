@@ -8,14 +8,15 @@ import pytest
 
 import quorate.blocking
 from quorate.blocking import Client
-from quorate.testing import Cluster, cluster
+from quorate.testing import Cluster
+from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture(scope="session")
 def node() -> Iterator[Cluster]:
     """A cluster of one node."""
-    with cluster(1) as running:
+    with steady_cluster(1) as running:
         yield running
 
 

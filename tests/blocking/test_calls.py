@@ -16,7 +16,7 @@ import quorate.blocking
 from quorate.blocking import Client
 from quorate.router.blocking.blocks import Feed
 from quorate.testing import Cluster
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.waiting import EXPIRY_S, GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -275,7 +275,7 @@ def test_a_leader_learns_that_it_was_deposed(client: Client) -> None:
 
 def test_a_thread_learns_that_its_lock_is_gone(node: Cluster) -> None:
     lost = threading.Event()
-    with quorate.blocking.connect(node.url, session_timeout=3) as client:  # A keepalive finds it out.
+    with quorate.blocking.connect(node.url, session_timeout=EXPIRY_S) as client:  # A keepalive finds it out.
         lock = client.lock("ended")
         with pytest.raises(quorate.SessionLost), lock as grant:
             grant.on_lost(lost.set)

@@ -13,8 +13,8 @@ import pytest
 import quorate.blocking
 from quorate.router.blocking import order
 from quorate.router.blocking.copies import as_it_is_now
-from quorate.testing import cluster
 from tests.helpers.chance import SEED
+from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -57,7 +57,7 @@ def test_reads_writes_and_longer_calls_take_effect_and_complete_in_order(client)
 
 @pytest.mark.long("scenarios")
 def test_the_order_holds_through_failovers():
-    with cluster(3) as nodes, quorate.blocking.connect(nodes.url) as client:
+    with steady_cluster(3) as nodes, quorate.blocking.connect(nodes.url) as client:
 
         def between(number):
             if number % 300 == 299:

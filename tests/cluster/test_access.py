@@ -16,10 +16,11 @@ import trio
 import quorate
 import quorate.blocking
 from quorate.primitives.errors import OutcomeUnknown, PermissionDenied, QuorateError, SessionLost
-from quorate.testing import Cluster, cluster
+from quorate.testing import Cluster
 from tests.helpers.devprocess import Dev, free_port
 from tests.helpers.devprocess import quorate as command
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.steady import steady_cluster
+from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_until
 from tests.languages.api import Api
 
 pytestmark = pytest.mark.cluster
@@ -60,7 +61,7 @@ class Secured:
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
-    with cluster(3, directory=tmp_path_factory.mktemp("data")) as running:
+    with steady_cluster(3, directory=tmp_path_factory.mktemp("data")) as running:
         yield Secured(running, tmp_path_factory.mktemp("tokens"))
 
 
@@ -118,7 +119,7 @@ def test_a_call_is_denied_alike_after_every_node_has_refused_the_client(secured:
 
 def test_a_refusal_names_the_operation_the_primitive_and_the_missing_right(secured: Secured) -> None:
     async def main() -> None:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             async with secured.client("alice") as alice, secured.client("bob") as bob:
                 await alice.map("shop-b").put("x", 1)
                 assert await bob.map("shop-b").get("x") == 1
@@ -156,7 +157,7 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
         return any(one["name"] == "shop-l" for one in status["waiting"])
 
     async def main() -> None:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             async with (
                 secured.client("alice") as alice,
                 secured.client("carol") as carol,
@@ -164,11 +165,13 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
                 trio.open_nursery() as nursery,
             ):
                 nursery.start_soon(carol.lock("shop-l").acquire)
-                while await alice.lock("shop-l").waiting() == 0:
-                    await trio.sleep(0.01)
+                with trio.fail_after(GUARD_S):
+                    while await alice.lock("shop-l").waiting() == 0:
+                        await trio.sleep(0.01)
                 # A status leaves out the waiters of a group that answers late, or has just got a new leader.
-                while not await sees_the_waiter("root"):
-                    await trio.sleep(0.01)
+                with trio.fail_after(GUARD_S):
+                    while not await sees_the_waiter("root"):
+                        await trio.sleep(0.01)
                 assert not await sees_the_waiter("dora")
                 async with secured.client("dora") as dora:
                     with pytest.raises(PermissionDenied, match="contended needs the right admin"):
@@ -194,7 +197,7 @@ def test_a_role_that_is_taken_away_ends_watches_waiting_calls_and_what_is_held(s
             except QuorateError as error:
                 ended[name] = type(error)
 
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             async with secured.client("carol") as carol, secured.client("root") as root:
                 await carol.map("shop-d").put("x", 1)
                 await root.lock("shop-taken").acquire()
@@ -211,12 +214,14 @@ def test_a_role_that_is_taken_away_ends_watches_waiting_calls_and_what_is_held(s
                     async with trio.open_nursery() as nursery:
                         await nursery.start(until_ended, "watch", watch)
                         nursery.start_soon(until_ended, "wait", partial(wait, carol, "shop-taken"))
-                        while not await root.lock("shop-taken").waiting():
-                            await trio.sleep(0.01)
+                        with trio.fail_after(GUARD_S):
+                            while not await root.lock("shop-taken").waiting():
+                                await trio.sleep(0.01)
                         held = await brief.lock("shop-held").acquire()
                         nursery.start_soon(until_ended, "brief", partial(wait, brief, "shop-busy"))
-                        while not await root.lock("shop-busy").waiting() and "brief" not in ended:
-                            await trio.sleep(0.01)
+                        with trio.fail_after(GUARD_S):
+                            while not await root.lock("shop-busy").waiting() and "brief" not in ended:
+                                await trio.sleep(0.01)
                         assert ended.keys() <= {"brief"}
                         await trio.to_thread.run_sync(secured.run, "user", "set", "carol")
                     # A node refuses a wait, and also ends its session. Either can come first.
@@ -301,7 +306,7 @@ def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_
     calls = 0
 
     async def main() -> None:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             async with (
                 secured.client("carol") as carol,
                 quorate.connect(secured.url, token=file, session_timeout=GUARD_S) as client,
@@ -322,8 +327,9 @@ def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_
 
                 async def call() -> None:
                     nonlocal calls
-                    while len(got) < 3:
-                        calls += await client.counter("shop-n").add(1) > 0
+                    with trio.fail_after(GUARD_S):
+                        while len(got) < 3:
+                            calls += await client.counter("shop-n").add(1) > 0
 
                 held = await client.lock("shop-held").acquire()
                 busy = await carol.lock("shop-busy").acquire()
@@ -331,8 +337,9 @@ def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_
                     await nursery.start(watch)
                     for one in (take, wait, call):
                         nursery.start_soon(one)
-                    while not (calls and await carol.lock("shop-busy").waiting()):
-                        await trio.sleep(0.01)
+                    with trio.fail_after(GUARD_S):
+                        while not (calls and await carol.lock("shop-busy").waiting()):
+                            await trio.sleep(0.01)
                     revoked = file.read_text()
                     await trio.to_thread.run_sync(secured.run, "token", "create", "alice", "--file", str(new))
                     new.replace(file)

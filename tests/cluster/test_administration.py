@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 import pytest
 import trio
 
 import quorate
-from quorate.testing import Cluster, cluster
-from tests.helpers.waiting import GUARD_S
+from quorate.testing import Cluster
+from tests.helpers.steady import steady_cluster
+from tests.helpers.waiting import EXPIRY_S, GUARD_S, guard_each_wait
 
 pytestmark = pytest.mark.cluster
 
 
 async def test_any_node_answers_for_all_groups() -> None:
-    async with cluster() as running, quorate.connect(running.nodes[1].url) as client:
-        with trio.fail_after(GUARD_S):
+    with steady_cluster() as running, guard_each_wait():
+        async with quorate.connect(running.nodes[1].url) as client:
             for number in range(20):
                 await client.counter(f"c{number}").increment()
             groups = await client.admin("groups")
@@ -33,8 +32,9 @@ async def test_any_node_answers_for_all_groups() -> None:
             leads = groups[1]["leader"]
             to = leads % 3 + 1
             assert await client.admin("group-transfer", 1, to)
-            while (await client.admin("groups"))[1].get("leader") != to:
-                await trio.sleep(0.05)
+            with trio.fail_after(GUARD_S):
+                while (await client.admin("groups"))[1].get("leader") != to:
+                    await trio.sleep(0.05)
             assert not await client.admin("group-transfer", 1, to)
             mistakes = (["group-transfer", 1, 9], ["group", 77], ["dance"], ["group"], ["session", b"", 1])
             for mistake in mistakes:
@@ -48,10 +48,10 @@ async def test_any_node_answers_for_all_groups() -> None:
 
 
 async def test_an_ended_session_expires_after_its_timeout(quorate_cluster: Cluster, quorate_url: str) -> None:
-    with trio.fail_after(GUARD_S):
+    with guard_each_wait():
         async with (
             quorate.connect(quorate_url, session_timeout=3600) as holder,
-            quorate.connect(quorate_url, session_timeout=2.0) as brief,
+            quorate.connect(quorate_url, session_timeout=EXPIRY_S) as brief,
             quorate.connect(quorate_url, session_timeout=GUARD_S) as client,
         ):
             grant = await holder.lock("guard").acquire()
@@ -65,14 +65,11 @@ async def test_an_ended_session_expires_after_its_timeout(quorate_cluster: Clust
             assert all(one["ending"] for one in await client.admin("session", holder.session.id))
             assert grant.state != "lost"
 
-            ended = []
-            while not ended:  # On a busy computer the session may expire before it is ended.
-                with suppress(quorate.SessionLost):
-                    grant = await brief.lock("brief").acquire()
-                    began = trio.current_time()
-                    ended = await client.admin("session-end", brief.session.id)
+            grant = await brief.lock("brief").acquire()
+            began = trio.current_time()
+            assert await client.admin("session-end", brief.session.id)
             await client.lock("brief").acquire()
-            assert trio.current_time() - began > 1.9
+            assert trio.current_time() - began > EXPIRY_S - 0.1
             assert grant.state == "lost"
             with pytest.raises(quorate.SessionLost):
                 async with grant:

@@ -11,7 +11,7 @@ import trio
 
 import quorate
 from quorate.testing import Node, cluster
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 ENTRIES = 10_000
@@ -65,12 +65,13 @@ async def test_a_node_that_was_down_for_long_catches_up_by_snapshot() -> None:
     async with cluster(groups=1) as running:
         *others, late = running.nodes
         late.kill()
-        with trio.fail_after(2 * GUARD_S):
+        with guard_each_wait(2 * GUARD_S):
             while not await is_cut(*others):
                 await write(others[0])
             await late.start()
-            while not await installed(late):
-                await trio.sleep(0.1)
+            with trio.fail_after(2 * GUARD_S):
+                while not await installed(late):
+                    await trio.sleep(0.1)
             for restarts in (0, 1):
                 if restarts:
                     late.kill()

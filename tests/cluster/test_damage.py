@@ -12,7 +12,7 @@ import trio
 import quorate
 from quorate.testing import Cluster, Node
 from quorate.testing import cluster as a_cluster
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_for_count
 
 pytestmark = pytest.mark.cluster
 WAL_BYTES_MIN = 100_000
@@ -56,14 +56,13 @@ class Load:
 async def during_load(cluster: Cluster, load: Load, do: Callable[[], Awaitable[None]]) -> None:
     """Runs ``do`` while tasks write, and checks that writing continues and nothing is lost."""
     async with cluster.client(session_timeout=GUARD_S) as client:
-        with trio.fail_after(2 * GUARD_S):
+        with guard_each_wait(2 * GUARD_S):
             async with trio.open_nursery() as tasks:
                 for task in range(TASKS):
                     tasks.start_soon(load.write, client, task)
                 await do()
                 acknowledged = len(load.written)
-                while len(load.written) < acknowledged + 500:
-                    await trio.sleep(0.01)
+                await wait_for_count(lambda: len(load.written), acknowledged + 500)
                 tasks.cancel_scope.cancel()
         await load.check(client)
 

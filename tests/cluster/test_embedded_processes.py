@@ -14,15 +14,15 @@ import trio
 import quorate
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import environment
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import EXPIRY_S, GUARD_S
 
 pytestmark = pytest.mark.cluster
 
-WRITER = """
+WRITER = f"""
 import sys, trio, quorate
 
 async def main():
-    async with quorate.embedded(sys.argv[1], session_timeout=1) as client:
+    async with quorate.embedded(sys.argv[1], session_timeout={EXPIRY_S}) as client:
         grant = await client.lock("held").acquire()
         numbers = client.map("numbers")
         print("begun", await client.counter("visits").get(), flush=True)

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.bench.harness.ports import free_ports
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
+from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster

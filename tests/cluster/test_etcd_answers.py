@@ -12,7 +12,6 @@ from typing import NamedTuple
 import pytest
 
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.bench.harness.ports import free_ports
 from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.comparing import Difference, compare
 from quorate.bench.verify.etcd_api.known import row_of
@@ -22,6 +21,7 @@ from quorate.shards.frontends.etcd.wire.messages import encode
 from quorate.shards.frontends.grpc.link import FAILED
 from tests.helpers.devprocess import ROOT
 from tests.helpers.etcd_client import EtcdClient, Refused
+from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster

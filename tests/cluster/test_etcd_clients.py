@@ -14,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.harness.ports import free_port
+from quorate.bench.harness.nodes.cluster import NAMES, Cluster
 from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.shards.frontends.etcd.wire.messages import encode
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.etcd_client import EtcdClient, Refused
+from tests.helpers.ports import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -52,8 +52,7 @@ class Nodes(Cluster):
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    offsets = [one + more for one in range(len(NAMES)) for more in (0, PEER_PORTS, *PORTS.values())]
-    found = Nodes(tmp_path_factory.mktemp("nodes"), free_port(offsets), 4)
+    found = Nodes(tmp_path_factory.mktemp("nodes"), free_port(len(NAMES)), 4)
     try:
         found.serve(*NAMES)
         yield found

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from quorate import blocking
-from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.harness.ports import free_port
+from quorate.bench.harness.nodes.cluster import NAMES, Cluster
 from quorate.shards.frontends.etcd.leaders import NO_LEADER
 from quorate.shards.frontends.etcd.wire.messages import encode
 from tests.helpers.etcd_client import EtcdClient
+from tests.helpers.ports import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
@@ -30,8 +30,7 @@ class Nodes(Cluster):
     """Three nodes with a port for etcd each."""
 
     def __init__(self, folder: Path) -> None:
-        offsets = [one + more for one in range(len(NAMES)) for more in (0, PEER_PORTS, ETCD_PORTS)]
-        super().__init__(folder, free_port(offsets), 1)
+        super().__init__(folder, free_port(len(NAMES)), 1)
         self.links = ExitStack()
 
     def address(self, name: str) -> str:

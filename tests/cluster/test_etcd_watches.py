@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate import blocking
-from quorate.bench.harness.nodes.cluster import PEER_PORTS, Cluster
-from quorate.bench.harness.ports import free_port
+from quorate.bench.harness.nodes.cluster import Cluster
 from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.shards.frontends.etcd.logins import LOG_IN
 from quorate.shards.frontends.etcd.services.locks import EXPIRED
@@ -23,6 +22,7 @@ from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused, path_of, request_of
+from tests.helpers.ports import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
@@ -46,8 +46,7 @@ class Nodes(Cluster):
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    offsets = [one + more for one in range(4) for more in (0, PEER_PORTS, ETCD_PORTS)]
-    found = Nodes(tmp_path_factory.mktemp("nodes"), free_port(offsets), 1, 4)
+    found = Nodes(tmp_path_factory.mktemp("nodes"), free_port(4), 1, 4)
     try:
         for name in found.names:
             found.start(name, more=["--etcd", found.address(name)])

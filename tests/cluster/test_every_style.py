@@ -11,7 +11,7 @@ import pytest
 
 import quorate.blocking
 from quorate import Put
-from quorate.testing import Cluster, cluster
+from quorate.testing import Cluster
 from tests.cluster import async_programs, thread_programs
 from tests.cluster.async_programs import (
     BICYCLES,
@@ -28,6 +28,7 @@ from tests.cluster.async_programs import (
     TOTALS,
 )
 from tests.helpers.core_types import CORE_TYPES
+from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -36,7 +37,7 @@ pytestmark = pytest.mark.cluster
 def test_programs_with_every_type_come_to_the_right_results_in_every_style_while_a_node_is_lost() -> None:
     with (
         ThreadPoolExecutor(len(STYLES) + 1) as pool,
-        cluster(3, machines=["tests.cluster.show"]) as running,
+        steady_cluster(3, machines=["tests.cluster.show"]) as running,
         running.blocking_client(session_timeout=GUARD_S) as client,
     ):
         prepare(client)

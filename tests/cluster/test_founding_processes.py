@@ -15,7 +15,7 @@ from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS
 from quorate.testing import Cluster
 from tests.helpers.devprocess import quorate
 from tests.helpers.nodeprocess import a_cluster
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -86,10 +86,14 @@ def test_invalid_input_on_its_ports_does_not_disturb_a_cluster(
 ) -> None:
     dice = random.Random(5)
     # A node that has returned gets its preferred leaderships back after some seconds.
-    deadline = time.monotonic() + GUARD_S
-    while len({group["leader"] for group in groups_of(quorate_client) if group["group"]}) < 3:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    quorate_client.admin("pause", False)
+    try:
+        wait_until(
+            lambda: len({one["leader"] for one in groups_of(quorate_client) if one["group"]} - {None}) == 3
+        )
+    finally:
+        quorate_client.admin("pause", True)
+    wait_until(lambda: all(group["leader"] for group in groups_of(quorate_client)))
     before = terms(groups_of(quorate_client))
     for node in quorate_cluster.nodes:
         for text in (node.peer_address, node.address):

@@ -11,7 +11,7 @@ import trio
 import quorate
 from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 pytestmark = pytest.mark.cluster
 ROOM_BYTES = 2_000_000
@@ -50,7 +50,7 @@ def test_a_node_with_a_full_disk_stops_with_one_line_and_loses_nothing(tmp_path:
 
     async def check() -> None:
         async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
-            with trio.fail_after(GUARD_S):
+            with guard_each_wait():
                 found = {key async for key, _ in client.map("entries").items()}
         assert set(written) <= found <= {*written, len(written)}
 

@@ -11,7 +11,7 @@ import trio
 
 import quorate
 from quorate.testing import Cluster, cluster
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 GROUPS = 200
@@ -90,7 +90,7 @@ async def test_a_hammered_group_leaves_the_others_their_share(running: Cluster) 
             for _ in range(WRITES_EACH):
                 await counter.increment()
 
-        with trio.fail_after(2 * GUARD_S):
+        with guard_each_wait(2 * GUARD_S):
             async with trio.open_nursery() as hammerers:
                 for at in range(HAMMERERS):
                     hammerers.start_soon(hammer, at)

@@ -19,7 +19,7 @@ from quorate.router.session.settings import SessionSettings
 from quorate.router.slots import slot_of_name
 from quorate.testing import cluster
 from tests.helpers.chance import SEED
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_until
 
 pytestmark = pytest.mark.cluster
 GROUPS = 4
@@ -103,7 +103,7 @@ def hashes_agree(status: Mapping[str, Any]) -> bool:
 async def test_clients_notice_nothing_while_all_slots_change_their_groups() -> None:
     async with cluster(groups=GROUPS) as running:
         stage = Stage(running.url)
-        with trio.fail_after(2 * GUARD_S):
+        with guard_each_wait(2 * GUARD_S):
             async with trio.open_nursery() as nursery:
                 await nursery.start(stage.watch)
                 nursery.start_soon(stage.write)
@@ -151,7 +151,7 @@ async def test_a_client_keeps_its_lock_when_a_slot_returns_in_which_its_session_
             rows = await administer(client, "session", client.session.id)
             return {row["group"]: row["number"] for row in rows}
 
-        with trio.fail_after(2 * GUARD_S):
+        with guard_each_wait(2 * GUARD_S):
             await client.admin("pause", True)
             (_, of_lock), (slot, of_counter), *_ = names_in(home)
             lock, counter = client.lock(of_lock), client.counter(of_counter)
@@ -163,8 +163,9 @@ async def test_a_client_keeps_its_lock_when_a_slot_returns_in_which_its_session_
                 assert found.get(away) == (found[home] if has_used_both_groups else None)
                 await move(away)
                 assert await counter.get() == 1  # The client has followed the slot.
-            while away in await numbers():
-                await trio.sleep(0.05)
+            with trio.fail_after(2 * GUARD_S):
+                while away in await numbers():
+                    await trio.sleep(0.05)
             async with lock as grant:
                 await move(home)
                 assert [await counter.increment() for _ in range(3)] == [2, 3, 4]

@@ -9,7 +9,7 @@ import trio
 
 import quorate
 from quorate.testing import Cluster
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 pytestmark = pytest.mark.cluster
 
@@ -24,7 +24,7 @@ async def test_what_was_created_is_listed_and_what_was_deleted_is_gone(
     quorate_cluster: Cluster, quorate_namespace: str
 ) -> None:
     first, second, _ = quorate_cluster.nodes
-    with trio.fail_after(GUARD_S):
+    with guard_each_wait():
         async with (
             quorate.connect(first.url, namespace=quorate_namespace) as client,
             quorate.connect(second.url, namespace=quorate_namespace) as other,
@@ -66,7 +66,7 @@ async def test_what_was_created_is_listed_and_what_was_deleted_is_gone(
 async def test_a_deletion_goes_on_when_nodes_are_killed(
     quorate_cluster: Cluster, quorate_client: quorate.Client
 ) -> None:
-    with trio.fail_after(2 * GUARD_S):
+    with guard_each_wait(2 * GUARD_S):
         for round_, node in enumerate(quorate_cluster.nodes):
             wide = quorate_client.map("wide", partitions=64)
             for number in range(64):

@@ -17,7 +17,7 @@ from quorate.router.client.namespaces import Namespaces
 from quorate.shards.engine.admin.observing import NAMESPACES_MAX
 from quorate.testing import Node, cluster
 from tests.helpers.devprocess import Run
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -39,7 +39,7 @@ def fill(node: Node, namespace: str, *names: str) -> None:
 
 
 async def test_a_namespace_is_deleted_with_all_kinds_of_names_and_no_other_is(node: Node) -> None:
-    with trio.fail_after(GUARD_S):
+    with guard_each_wait():
         async with quorate.connect(node.url, namespace="all é") as client:
             users, stock = client.map("users"), client.together("shop").counter("stock")
             await users.put("bob", 3)
@@ -61,7 +61,7 @@ async def test_a_namespace_is_deleted_with_all_kinds_of_names_and_no_other_is(no
 async def test_holders_in_a_deleted_namespace_are_told_before_another_client_gets_their_lock(
     node: Node,
 ) -> None:
-    with trio.fail_after(GUARD_S):
+    with guard_each_wait():
         async with (
             quorate.connect(node.url, namespace="held", session_timeout=GUARD_S) as holder,
             quorate.connect(node.url, namespace="held") as client,
@@ -72,15 +72,16 @@ async def test_holders_in_a_deleted_namespace_are_told_before_another_client_get
                 await trio.lowlevel.checkpoint()
             assert await counts(client, "held") == []
             assert await client.lock("theirs").try_acquire() is None
-            while not grant.lost:
-                await trio.sleep(0.05)
+            with trio.fail_after(GUARD_S):
+                while not grant.lost:
+                    await trio.sleep(0.05)
             await grant.release()
             assert (await client.lock("theirs").acquire()).token > grant.token
 
 
 async def test_namespaces_beyond_a_page_are_listed_once() -> None:
     names = [f"n{number:03}" for number in range(NAMESPACES_MAX + 5)]
-    with cluster(1, groups=1) as running, trio.fail_after(GUARD_S):
+    with cluster(1, groups=1) as running, guard_each_wait():
         async with quorate.connect(running.url) as client:
             async with trio.open_nursery() as nursery:
                 for name in names:
@@ -169,7 +170,7 @@ def test_deleting_needs_the_right_admin_and_works_at_a_quota(run: Run, node: Nod
 @pytest.mark.long("scenarios")
 async def test_no_namespace_is_missed_and_none_is_left_while_slots_move() -> None:
     names = [f"n{number:02}" for number in range(50)]
-    with cluster(1, groups=2) as running, trio.fail_after(3 * GUARD_S):
+    with cluster(1, groups=2) as running, guard_each_wait(3 * GUARD_S):
         async with quorate.connect(running.url) as client:
             for name in names:
                 await create(client, name, 1)
@@ -178,8 +179,9 @@ async def test_no_namespace_is_missed_and_none_is_left_while_slots_move() -> Non
                 await client.admin(operation, *arguments)
                 assert await client.delete_namespace("passing") == 1200
                 is_moving = True
-                while is_moving:
-                    state = await client.admin("cluster")
-                    is_moving = state["moves"] or state["evening_out_slots"] or state["emptied_groups"]
-                    assert [name for name, _ in await counts(client, "n")] == names
+                with trio.fail_after(3 * GUARD_S):
+                    while is_moving:
+                        state = await client.admin("cluster")
+                        is_moving = state["moves"] or state["evening_out_slots"] or state["emptied_groups"]
+                        assert [name for name, _ in await counts(client, "n")] == names
                 assert await counts(client, "") == [(name, 1) for name in names]

@@ -13,7 +13,7 @@ import trio
 import quorate
 from quorate.testing import cluster
 from tests.helpers.devprocess import quorate as command
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 
@@ -89,7 +89,7 @@ async def test_a_holder_that_loses_its_access_keeps_its_time(
 
 
 async def test_a_quota_a_cleared_map_and_fewer_permits_take_nothing_away(operator: Operator) -> None:
-    with trio.fail_after(GUARD_S):
+    with guard_each_wait():
         async with quorate.connect(operator.url, token=operator.token, namespace="full") as client:
             keys, permits = client.map("keys"), client.semaphore("permits", permits=2)
             await keys.put("key", 1)

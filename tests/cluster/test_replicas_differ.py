@@ -22,7 +22,7 @@ from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as run_quorate
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
@@ -50,7 +50,7 @@ class Nodes:
                 cluster=cluster,
                 groups=1,
                 engine=OFTEN,
-                admin=("127.0.0.1", self.port + 50 + at),
+                admin=("127.0.0.1", self.port + 200 + at),
                 owns_process=False,
             )
             for at, name in enumerate(NAMES)
@@ -84,7 +84,7 @@ class Nodes:
         found: tuple[str, ...] | None = None
         while found != wanted:
             await trio.sleep(0.05)
-            pages = [await ask(self.port + 50 + at, "/metrics") for at in range(len(NAMES))]
+            pages = [await ask(self.port + 200 + at, "/metrics") for at in range(len(NAMES))]
             found = tuple(
                 line
                 for _, page in pages
@@ -122,7 +122,7 @@ def change_a_value(config: NodeConfig) -> None:
 
 
 async def test_a_wrong_replica_is_named_without_being_asked_and_can_be_built_anew(tmp_path: Path) -> None:
-    with trio.fail_after(2 * GUARD_S):
+    with guard_each_wait(2 * GUARD_S):
         async with three_nodes(tmp_path) as nodes:
             async with quorate.connect(nodes.url) as client:
                 await client.map("users").put_many({f"k{at}": "right" for at in range(50)})
@@ -144,6 +144,7 @@ async def test_a_wrong_replica_is_named_without_being_asked_and_can_be_built_ane
             )
             await nodes.start("n3")
             await nodes.until_measured()
-            while (await nodes.run("status", "--replicas")).returncode:
-                await trio.sleep(0.1)
+            with trio.fail_after(2 * GUARD_S):
+                while (await nodes.run("status", "--replicas")).returncode:
+                    await trio.sleep(0.1)
             assert (await nodes.run("status", "--hashes")).returncode == 0

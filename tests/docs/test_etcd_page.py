@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.harness.ports import free_ports
 from tests.docs.test_examples import commands, matches
 from tests.docs.test_operators_guide import Shell
 from tests.helpers.devprocess import ROOT, Dev
+from tests.helpers.ports import free_ports
 
 pytestmark = pytest.mark.cluster
 

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.harness.ports import free_port
+from quorate.bench.harness.nodes.cluster import NAMES, Cluster
+from tests.helpers.ports import free_port
 
 ETCD_PORTS = 200
 """From a node's client port to the one for etcd's clients."""
@@ -31,8 +31,7 @@ class EtcdNodes(Cluster):
 
     def __init__(self, data: Path, spaces: int, options: Sequence[str]) -> None:
         """``spaces``: how many key spaces they serve. ``options``: more for ``quorate serve``."""
-        offsets = [number + more for number in range(len(NAMES)) for more in (0, PEER_PORTS, ETCD_PORTS)]
-        super().__init__(data, free_port(offsets), GROUPS)
+        super().__init__(data, free_port(len(NAMES)), GROUPS)
         self.spaces = spaces
         self.code = installed_code()
         self._options = options

@@ -20,32 +20,13 @@ from tests.helpers.waiting import GUARD_S
 
 BROWSER, DRIVER = "chromium", "chromedriver"
 _STARTED = re.compile(r"successfully on port (\d+)|IPv4 port not available")
-PACKAGES = ("chromium", "chromium-driver")
-INSTALL_SECONDS = 300
 
 
 def missing() -> str:
-    """Why there is no browser; empty if there is one. Debian's root gets it installed."""
+    """Why there is no browser; empty if there is one."""
     if shutil.which(BROWSER) and shutil.which(DRIVER):
         return ""
-    names = " ".join(PACKAGES)
-    if os.geteuid() != 0 or not shutil.which("apt-get"):
-        return f"no Chromium: install {names}"
-    for command in (["update"], ["install", "--yes", "--no-install-recommends", *PACKAGES]):
-        try:
-            done = subprocess.run(
-                ["apt-get", "--quiet", *command],
-                capture_output=True,
-                text=True,
-                check=False,
-                timeout=INSTALL_SECONDS,
-                env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"},
-            )
-        except subprocess.TimeoutExpired:
-            return f"apt-get did not install {names} within {INSTALL_SECONDS} s"
-        if done.returncode:
-            return f"apt-get cannot install {names}: {(done.stderr.strip() or done.stdout).splitlines()[-1]}"
-    return ""
+    return "no Chromium: run `make install-browser` as root"
 
 
 class Browser:

@@ -4,24 +4,23 @@ from __future__ import annotations
 
 import os
 import queue
-import random
 import re
 import selectors
 import signal
-import socket
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from functools import cache
-from itertools import cycle, islice
 from pathlib import Path
 from types import TracebackType
 
 import quorate as quorate_package
 from tests.helpers import loaded_command as loading
+from tests.helpers.ports import free_port
+from tests.helpers.progress import without_progress
 from tests.helpers.waiting import GUARD_S
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -30,8 +29,6 @@ CODE = Path(quorate_package.__file__).resolve().parents[1]
 COMMAND = [sys.executable, "-P", "-m", "quorate"]
 Run = Callable[..., tuple[int, str, str]]
 """Runs a command line. Returns its exit code, standard output and standard error."""
-_PORT_BLOCKS = 55
-"""Blocks of 200 ports: 100 for clients, 100 for peers. The ports of the benchmarks begin after them."""
 
 
 def environment(**more: str) -> dict[str, str]:
@@ -44,36 +41,6 @@ def limit(time: str) -> tuple[str, ...]:
     """Options for a short time limit that is meant to pass. It counts from a node's answer, so a busy
     computer has time to connect."""
     return "--wait", "60s", "--timeout", time
-
-
-@cache
-def _ports() -> Iterator[int]:
-    """The first ports of this worker of a parallel run, in a circle. Neighbours are in different blocks."""
-    run = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    runs = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-    blocks = range(run % _PORT_BLOCKS, _PORT_BLOCKS, runs)
-    ports = [20000 + 200 * block + offset for offset in range(0, 100, 10) for block in blocks]
-    return islice(cycle(ports), random.randrange(len(ports)), None)
-
-
-def free_port(nodes: int) -> int:
-    """The first of enough free client and peer ports for ``nodes`` nodes, below the ephemeral ports. Parallel
-    test runs get different ports, and so do calls that follow one another."""
-    while True:
-        port = next(_ports())
-        sockets = []
-        try:
-            for offset in (*range(nodes), *range(100, 100 + nodes)):
-                one = socket.socket()
-                sockets.append(one)
-                one.bind(("127.0.0.1", port + offset))
-        except OSError:
-            continue
-        else:
-            return port
-        finally:
-            for one in sockets:
-                one.close()
 
 
 class Dev:
@@ -195,7 +162,7 @@ def quorate(
     """Runs the command line in its own process, with the packages in the directory ``code``."""
     where = {} if url is None else {"QUORATE_URL": url}
     command = loaded_command() if code == CODE else COMMAND
-    return subprocess.run(
+    done = subprocess.run(
         [*command, *arguments],
         capture_output=True,
         text=True,
@@ -204,6 +171,8 @@ def quorate(
         input=stdin,
         env=environment(PYTHONPATH=str(code), **where),
     )
+    done.stderr = without_progress(done.stderr)
+    return done
 
 
 def kill_and_wait(pids: Iterable[int]) -> None:

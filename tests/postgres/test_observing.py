@@ -81,7 +81,7 @@ def start_two(cluster):
 @pytest.fixture(scope="module")
 def pair(server, tmp_path_factory):
     """For tests that change nothing. The long takeover keeps the roles on a busy computer."""
-    with a_cluster(server.url, tmp_path_factory.mktemp("pair"), "--takeover", "4s") as cluster:
+    with a_cluster(server.url, tmp_path_factory.mktemp("pair"), "--takeover", f"{GUARD_S:g}s") as cluster:
         cluster.admins = start_two(cluster)
         yield cluster
 

@@ -8,7 +8,7 @@ import trio
 import quorate
 from quorate.ops.cli.common import administer
 from quorate.testing import Cluster, Node
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_for_count
 
 pytestmark = pytest.mark.cluster
 TASKS = 64
@@ -69,13 +69,13 @@ async def count_while_leaders_die(cluster: Cluster, namespace: str) -> list[Node
             for number, node in enumerate(cluster.nodes):
                 nursery.start_soon(through, node, TASKS // 3 + (number < TASKS % 3))
             for kill in range(1, KILLS + 1):
-                while done < kill * TASKS * INCREMENTS // (KILLS + 1):
-                    await trio.sleep(0.01)
-                while (found := await leader(cluster, watcher, group)) is None or [found] == killed[-1:]:
-                    if found is not None:  # The node that was killed last leads again.
-                        other = (cluster.nodes.index(found) + 1) % 3 + 1
-                        await administer(watcher, "group-transfer", group, other)
-                    await trio.sleep(0.01)
+                await wait_for_count(lambda: done, kill * TASKS * INCREMENTS // (KILLS + 1))
+                with trio.fail_after(GUARD_S):
+                    while (found := await leader(cluster, watcher, group)) is None or [found] == killed[-1:]:
+                        if found is not None:  # The node that was killed last leads again.
+                            other = (cluster.nodes.index(found) + 1) % 3 + 1
+                            await administer(watcher, "group-transfer", group, other)
+                        await trio.sleep(0.01)
                 found.kill()
                 killed.append(found)
                 await found.start()
@@ -86,7 +86,7 @@ async def count_while_leaders_die(cluster: Cluster, namespace: str) -> list[Node
 async def test_increments_through_all_nodes_count_once_each_while_leaders_die(
     quorate_cluster: Cluster, quorate_namespace: str
 ) -> None:
-    with trio.fail_after(2 * GUARD_S):
+    with guard_each_wait(2 * GUARD_S):
         killed = await count_while_leaders_die(quorate_cluster, quorate_namespace)
     assert len(killed) == KILLS
     assert len(set(killed)) > 1

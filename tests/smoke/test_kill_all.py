@@ -7,7 +7,7 @@ import trio
 
 import quorate
 from quorate.testing import Cluster
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_for_count
 
 pytestmark = pytest.mark.cluster
 SESSION_SECONDS = 60.0
@@ -73,7 +73,7 @@ async def load_while_all_are_killed(cluster: Cluster, url: str) -> Load:
     """Kills and restarts all nodes twice during the writes."""
     async with quorate.connect(url, session_timeout=SESSION_SECONDS) as client:
         load = Load(client)
-        with trio.fail_after(2 * GUARD_S):
+        with guard_each_wait(2 * GUARD_S):
             async with trio.open_nursery() as tasks:
                 for task in range(16):
                     tasks.start_soon(load.count)
@@ -93,13 +93,11 @@ async def load_while_all_are_killed(cluster: Cluster, url: str) -> Load:
 
 
 async def until(load: Load, writes: int) -> None:
-    while load.writes < writes:
-        await trio.sleep(0.01)
+    await wait_for_count(lambda: load.writes, writes)
 
 
 async def until_unknown(load: Load, unknown: int) -> None:
-    while load.unknown < unknown:
-        await trio.sleep(0.01)
+    await wait_for_count(lambda: load.unknown, unknown)
 
 
 async def test_acknowledged_writes_survive_a_kill_of_all_nodes_and_none_counts_twice(

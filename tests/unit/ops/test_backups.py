@@ -33,6 +33,7 @@ from quorate.shards.node.offline.restoring import Wishes
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory
 from quorate.testing import Node
 from tests.helpers.replicas import NAMES, configs, members
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 COUNTERS = [f"c{number}" for number in range(30)]  # Enough that each group has some.
 KEYS = [f"k{number}" for number in range(40)]
@@ -102,7 +103,7 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
     backup, directory = tmp_path / "cluster.backup", tmp_path / "directory"
     directory.mkdir()
     async with members(configs(tmp_path, *NAMES)) as replicas, replicas["n2"].client() as client:
-        with trio.fail_after(120):
+        with guard_each_wait(2 * GUARD_S):
             await fill(client)
             ids = await client.id_generator("ids").next()
             async with client.lock("lock") as grant, busy(client):
@@ -121,7 +122,7 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
     _, restored = restoring.restore(backup, data, "n1", Wishes(groups=5), lock_wait_s=0)
     assert restored.sessions > 0
     async with members(new) as replicas, replicas["n1"].client() as client:
-        with trio.fail_after(120):
+        with guard_each_wait(2 * GUARD_S):
             during_moves = (await saving.save(client, directory)).path
             assert restoring.verify(during_moves).entries < 2 * summary.entries, "a restore adds no entries"
             await check(client)
@@ -142,7 +143,7 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
     new = configs(tmp_path / "newer", "n7")
     restoring.restore(during_moves, Path(new["n7"].data), "n7", Wishes(), lock_wait_s=0)
     async with members(new) as replicas, replicas["n7"].client() as client:
-        with trio.fail_after(120):
+        with guard_each_wait(2 * GUARD_S):
             assert [await client.counter(name).get() for name in COUNTERS] == list(range(len(COUNTERS)))
             assert [await client.map("map").get(key) for key in KEYS] == [{"of": key} for key in KEYS]
             async with client.lock("lock") as grant:
@@ -156,7 +157,7 @@ async def test_a_backup_restores_though_a_group_was_removed_while_it_was_saved(t
     values = {key: os.urandom(400_000) for key in KEYS}
     async with members(configs(tmp_path, "n1")) as replicas, replicas["n1"].client() as client:
         await client.map("map").put_many(values)
-        with trio.fail_after(120), backup.open("wb") as file:
+        with guard_each_wait(2 * GUARD_S), backup.open("wb") as file:
             writer = BackupWriter(file, None)
 
             async def add(kind: int, content: bytes) -> None:
@@ -174,7 +175,7 @@ async def test_a_backup_restores_though_a_group_was_removed_while_it_was_saved(t
     summary, _ = restoring.restore(backup, Path(new["n1"].data), "n1", Wishes(), lock_wait_s=0)
     assert summary.groups == 2
     async with members(new) as replicas, replicas["n1"].client() as client:
-        with trio.fail_after(120):
+        with guard_each_wait(2 * GUARD_S):
             assert {key: await client.map("map").get(key) for key in KEYS} == values
             assert set((await client.shard_map()).groups) - {0} == {2, 3}
 

@@ -18,7 +18,7 @@ from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.primitives.levels import LEVEL
 from tests.helpers.devprocess import free_port
 from tests.helpers.replicas import members
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 
 class Place:
@@ -44,18 +44,27 @@ class Place:
         self.other_peer = f"127.0.0.1:{port + 103}"
 
 
+@asynccontextmanager
+async def sole_voter(founder: quorate.ReplicaConfig) -> AsyncIterator[None]:
+    """Runs a node with a paused balancer, so that it keeps its majority when a joined node stops."""
+    async with members({founder.name: founder}) as replicas:
+        async with replicas[founder.name].client() as client:
+            await client.admin("pause", True)
+        yield
+
+
 @pytest.fixture
 async def place(tmp_path: Path) -> AsyncIterator[Place]:
     """The founding node runs."""
     place = Place(tmp_path)
-    async with members({"n2": place.founder}):
+    async with sole_voter(place.founder):
         yield place
 
 
 @asynccontextmanager
 async def running(config: quorate.ReplicaConfig) -> AsyncIterator[quorate.Client]:
     async with members({config.name: config}) as replicas, replicas[config.name].client() as client:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             yield client
 
 
@@ -83,8 +92,9 @@ async def test_a_node_joins_and_comes_back_at_another_address_without_being_told
     moved = replace(place.joiner, join=None, peer=place.other_peer)
     async with running(moved) as client:
         assert await client.counter("c").increment() == 2
-        while (await nodes(client))["n1"] != (2, place.other_peer):  # noqa: ASYNC110
-            await trio.sleep(0.02)  # Nothing tells of a new state.
+        with trio.fail_after(GUARD_S):
+            while (await nodes(client))["n1"] != (2, place.other_peer):  # noqa: ASYNC110
+                await trio.sleep(0.02)  # Nothing tells of a new state.
     async with running(place.joiner) as client:  # with the flags of its first start, as a service has them
         assert await client.counter("c").increment() == 3
 
@@ -183,18 +193,17 @@ async def test_a_node_that_waits_to_join_takes_new_certificates(tmp_path: Path) 
     founder = replace(place.founder, tls=issue(right, "n2"))
     twin = replace(Place(tmp_path / "other").joiner, name="n2", join=founder.peer, tls=founder.tls)
     with capture_logs() as logged, trio.fail_after(GUARD_S):
-        async with members({"n2": founder}), trio.open_nursery() as nursery:
+        async with sole_voter(founder), trio.open_nursery() as nursery:
             nursery.start_soon(correct)
             async with running(replace(place.joiner, tls=issue(wrong, "n1"))) as client:
                 assert set(await nodes(client)) == {"n1", "n2"}
-                # While n1 runs: it soon votes, and then the founder alone has no majority.
                 assert "belongs to another node" in await refusal(twin)
 
 
 @pytest.mark.cluster
 async def test_a_directory_of_another_cluster_is_refused(place: Place, tmp_path: Path) -> None:
     other = Place(tmp_path / "other")
-    async with members({"n2": other.founder}):
+    async with sole_voter(other.founder):
         async with running(other.joiner):
             pass
         used = replace(other.joiner, join=place.joiner.join)

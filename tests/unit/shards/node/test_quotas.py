@@ -14,7 +14,7 @@ import quorate
 from quorate.shards.node import maintenance
 from quorate.shards.node import quotas as quotas_module
 from tests.helpers.devprocess import free_port
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.cluster]
@@ -33,7 +33,7 @@ async def one_node(folder: Path, **options: Any) -> AsyncIterator[quorate.Replic
     config = quorate.ReplicaConfig(
         name="n1", data=folder / "n1", listen=f"127.0.0.1:{free_port(1)}", groups=2, **options
     )
-    with trio.fail_after(60):
+    with guard_each_wait():
         async with quorate.Replica(config) as replica:
             await replica.ready()
             yield replica

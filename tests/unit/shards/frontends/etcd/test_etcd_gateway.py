@@ -16,6 +16,7 @@ from quorate.shards.frontends.etcd import gateway as gateway_module
 from quorate.shards.frontends.etcd.gateway import Gateway
 from quorate.shards.frontends.grpc.calls import Failure
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import guard_each_wait
 
 pytestmark = pytest.mark.cluster
 CALLER = Caller("127.0.0.1")
@@ -34,9 +35,9 @@ async def serving(folder: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     monkeypatch.setattr(Gateway, "run", run_found)
     port = free_port(1)
     config = quorate.ReplicaConfig(
-        name="n1", data=folder / "n1", listen=f"127.0.0.1:{port}", groups=1, etcd=(f"127.0.0.1:{port + 20}",)
+        name="n1", data=folder / "n1", listen=f"127.0.0.1:{port}", groups=1, etcd=(f"127.0.0.1:{port + 300}",)
     )
-    with trio.fail_after(60):
+    with guard_each_wait():
         async with quorate.Replica(config) as replica:
             await replica.ready()
             yield found[0]

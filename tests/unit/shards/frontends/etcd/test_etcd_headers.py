@@ -13,7 +13,6 @@ import pytest
 
 import quorate
 import quorate.blocking
-from quorate.bench.harness.ports import free_ports
 from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.ops.backups import restoring
 from quorate.router.slots import slot_of_name
@@ -21,6 +20,7 @@ from quorate.shards.engine.registration import Registration
 from quorate.shards.frontends.etcd.wire.messages import encode
 from quorate.shards.node.offline.restoring import Wishes
 from tests.helpers.etcd_client import EtcdClient
+from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster

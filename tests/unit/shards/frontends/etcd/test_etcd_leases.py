@@ -21,7 +21,7 @@ from quorate.shards.frontends.etcd.wire.refusals import NO_SPACE
 from quorate.shards.node import maintenance, quotas
 from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import EtcdClient, Refused
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 from tests.unit.shards.node.test_quotas import reached
 
 pytestmark = pytest.mark.cluster
@@ -41,11 +41,11 @@ class Caller(EtcdClient):
 @asynccontextmanager
 async def serving(folder: Path) -> AsyncIterator[tuple[quorate.Client, Caller]]:
     port = free_port(1)
-    address = f"127.0.0.1:{port + 20}"
+    address = f"127.0.0.1:{port + 300}"
     config = quorate.ReplicaConfig(
         name="n1", data=folder / "n1", listen=f"127.0.0.1:{port}", groups=1, etcd=(address,)
     )
-    with trio.fail_after(2 * GUARD_S):
+    with guard_each_wait(2 * GUARD_S):
         async with quorate.Replica(config) as replica:
             await replica.ready()
             async with replica.client() as client:

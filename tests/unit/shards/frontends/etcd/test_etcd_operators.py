@@ -17,7 +17,6 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import quorate
 import quorate.blocking
-from quorate.bench.harness.ports import free_ports
 from quorate.ops.backups import restoring
 from quorate.ops.backups.archive import BackupDamaged
 from quorate.ops.backups.streaming import stream_backup
@@ -32,6 +31,7 @@ from quorate.shards.node import maintenance
 from quorate.shards.node.offline.restoring import Wishes
 from tests.helpers.audit_log import request_lines
 from tests.helpers.etcd_client import EtcdClient, Refused
+from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster

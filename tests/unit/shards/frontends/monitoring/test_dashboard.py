@@ -25,6 +25,7 @@ from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import Journal
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import guard_each_wait
 from tests.unit.shards.frontends.monitoring.test_cluster_health import NODE
 
 EVIL = "<script>alert(1)</script>\u202e\"'&"
@@ -34,12 +35,12 @@ EVIL = "<script>alert(1)</script>\u202e\"'&"
 async def served(folder: Path) -> AsyncIterator[tuple[Page, quorate.Client]]:
     port = free_port(1)
     config = quorate.ReplicaConfig(
-        name="n1", data=folder / "n1", listen=f"127.0.0.1:{port}", admin=f"127.0.0.1:{port + 50}", groups=2
+        name="n1", data=folder / "n1", listen=f"127.0.0.1:{port}", admin=f"127.0.0.1:{port + 200}", groups=2
     )
-    with trio.fail_after(60):
+    with guard_each_wait():
         async with quorate.Replica(config) as replica, replica.client() as client:
             await replica.ready()
-            yield Page(port + 50), client
+            yield Page(port + 200), client
 
 
 @pytest.mark.cluster

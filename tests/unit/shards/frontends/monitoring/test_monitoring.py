@@ -62,7 +62,7 @@ async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_pa
         name="n1",
         data=tmp_path / "n1",
         listen=f"127.0.0.1:{port}",
-        admin=f"127.0.0.1:{port + 50}",
+        admin=f"127.0.0.1:{port + 200}",
         groups=2,
         slow_ms=1,
     )
@@ -73,11 +73,11 @@ async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_pa
             assert await client.map("secret-name").get("secret-key") == "secret-value"
             await client.counter("secret-counter").increment()
             async with client.lock("secret-lock"):
-                status, text = await ask(port + 50, "/metrics")
-            assert await ask(port + 50, "/livez") == (200, "ok\n")
-            assert await ask(port + 50, "/readyz") == (200, "ok\n")
-            assert (await ask(port + 50, "/readyz?verbose"))[1].endswith("[+] replicas: ok\nready\n")
-            assert (await ask(port + 50, "/other"))[0] == 404
+                status, text = await ask(port + 200, "/metrics")
+            assert await ask(port + 200, "/livez") == (200, "ok\n")
+            assert await ask(port + 200, "/readyz") == (200, "ok\n")
+            assert (await ask(port + 200, "/readyz?verbose"))[1].endswith("[+] replicas: ok\nready\n")
+            assert (await ask(port + 200, "/other"))[0] == 404
             bundle = tmp_path / "report.tar.gz"
             assert await support_bundle(bundle, common=CommonOptions(url=f"quorate://127.0.0.1:{port}")) == 0
             while not any(line["event"] == "slow call" for line in logged):
@@ -124,16 +124,16 @@ async def test_health_checks_need_no_certificate_where_everything_else_does(tmp_
         name="n1",
         data=tmp_path / "n1",
         listen=f"127.0.0.1:{port}",
-        health=f"127.0.0.1:{port + 50}",
+        health=f"127.0.0.1:{port + 200}",
         groups=1,
         tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
     )
     with trio.fail_after(60):
         async with quorate.Replica(config) as replica:
             await replica.ready()
-            assert await ask(port + 50, "/livez") == (200, "ok\n")
-            assert await ask(port + 50, "/readyz") == (200, "ok\n")
-            assert (await ask(port + 50, "/metrics"))[0] == 404
+            assert await ask(port + 200, "/livez") == (200, "ok\n")
+            assert await ask(port + 200, "/readyz") == (200, "ok\n")
+            assert (await ask(port + 200, "/metrics"))[0] == 404
 
 
 @asynccontextmanager

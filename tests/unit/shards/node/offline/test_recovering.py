@@ -23,7 +23,7 @@ from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.replicas import NAMES, configs, members
 from tests.helpers.router_server import until
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 COUNTERS = [f"c{number}" for number in range(50)]  # Enough that each of three groups has some.
 
@@ -40,7 +40,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
 ) -> None:
     chosen = {name: replace(one, replicas=2) for name, one in configs(tmp_path, *NAMES).items()}
     async with members(chosen) as replicas, replicas["n2"].client() as client:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             for name in COUNTERS:
                 await client.counter(name).set(7)
             async with client.lock("lock") as grant:
@@ -69,7 +69,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
         chosen["n1"], data=tmp_path / "new", cluster=None, join=addresses["n2"], peer=addresses["n1"]
     )
     async with members({"n2": survivor}), members({"n1": joiner}) as joined, joined["n1"].client() as client:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             status = await client.status()
             assert status["cluster"] != cluster
             assert not (await client.admin("cluster"))["paused"]
@@ -106,7 +106,7 @@ async def test_a_survivor_takes_over_what_others_have_more_of(
                 await client.counter(name).set(7)
                 written.append(name)
 
-            with trio.fail_after(GUARD_S):
+            with guard_each_wait():
                 for name in COUNTERS:
                     await client.counter(name).set(6)
                 leave.set()
@@ -142,7 +142,7 @@ async def test_a_survivor_takes_over_what_others_have_more_of(
     assert recover(Path(survivor.data), also=[other], lock_wait=0, yes=True) == DONE
 
     async with members({"n1": survivor}) as replicas, replicas["n1"].client() as client:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             assert [node["name"] for node in (await client.status())["nodes"]] == ["n1"]
             for name in written:
                 assert await client.counter(name).get() == 7
@@ -162,7 +162,7 @@ async def test_slots_that_moved_while_a_survivor_was_down_come_from_its_older_re
 
     async def change(value: int) -> None:
         async with members({"n1": config}) as replicas, replicas["n1"].client() as client:
-            with trio.fail_after(GUARD_S):
+            with guard_each_wait():
                 await client.admin("pause", True)
                 if value == 7:
                     await client.admin("slot-move", 1, 0, SLOTS * 3 // 4)
@@ -183,7 +183,7 @@ async def test_slots_that_moved_while_a_survivor_was_down_come_from_its_older_re
     assert ("slots that have moved are lost" in said) != has_old
 
     async with members({"n1": replace(config, data=own)}) as replicas, replicas["n1"].client() as client:
-        with trio.fail_after(GUARD_S):
+        with guard_each_wait():
             values = [await client.counter(name).get() for name in COUNTERS]
             assert set(values) == ({6, 7} if has_old else {0, 6, 7})
             await client.admin("slot-move", 3, 0, SLOTS - 1)  # It has no rows of slots that it gave up.
@@ -200,7 +200,7 @@ async def test_a_group_that_missed_a_move_can_take_those_slots_again(tmp_path: P
 
     async def move_all(group: int, value: int) -> list[int]:
         async with members({"n1": config}) as replicas, replicas["n1"].client() as client:
-            with trio.fail_after(GUARD_S):
+            with guard_each_wait():
                 await client.admin("pause", True)
                 await client.admin("slot-move", group, 0, SLOTS - 1)
                 await until_slots_rest(client)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import socket
 import subprocess
 import sys
 import threading
@@ -34,6 +33,7 @@ from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, 
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.telemetry.traces import CONTEXT_BYTES, WAITING_MAX, Traces
+from tests.helpers.ports import free_port
 from tests.helpers.waiting import GUARD_S, PAUSE_S
 
 SLOW = "x" * 1_000_000
@@ -89,7 +89,7 @@ def node(
     tmp_path: Path, collector: tuple[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[tuple[str, Path]]:
     """A node that exports its spans to the collector, and its log. It logs calls of a millisecond as slow."""
-    port = free_port()
+    port = free_port(1)
     log = tmp_path / "log"
     environment = {"OTEL_EXPORTER_OTLP_ENDPOINT": collector[0], "OTEL_BSP_SCHEDULE_DELAY": "100"}
     with log.open("wb") as errors:
@@ -126,12 +126,6 @@ def node(
 
 def _environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("OTEL_")}
-
-
-def free_port() -> int:
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return int(one.getsockname()[1])
 
 
 @pytest.mark.cluster
@@ -208,7 +202,7 @@ def test_nodes_inside_a_program_trace_its_calls_to_the_disk(
 
     def config(name: str) -> quorate.ReplicaConfig:
         return quorate.ReplicaConfig(
-            name=name, data=tmp_path / name, listen=f"127.0.0.1:{free_port()}", groups=1, tracing=True
+            name=name, data=tmp_path / name, listen=f"127.0.0.1:{free_port(1)}", groups=1, tracing=True
         )
 
     async def embedded(name: str) -> None:
@@ -374,7 +368,7 @@ def test_a_node_says_which_setting_of_the_environment_it_cannot_follow(tmp_path:
         "--data",
         str(tmp_path / "n1"),
         "--listen",
-        f"127.0.0.1:{free_port()}",
+        f"127.0.0.1:{free_port(1)}",
         "--tracing",
     ]
     done = subprocess.run(
