@@ -2,16 +2,17 @@
 #
 #   make dev                          three nodes on loopback with 16 groups
 #   make dev ARGS="--nodes 1"         with other options of `quorate dev`
-#   make test                         every kind of test once, on the compiled wheel if there is a C compiler;
-#                                     takes 7 to 15 minutes on two CPUs, after installing and compiling
+#   make test                         the quick tests, on the sources; takes under 3 minutes on two CPUs
 #   make test ARGS="tests/unit -x"    the tests that these arguments to pytest name, long ones too, on the sources
+#   make test-all                     every kind of test once, on the compiled wheel if there is a C compiler;
+#                                     takes 7 to 15 minutes, after installing and compiling. Takes ARGS, too
 #   make test-long                    the other tests, and more seeds; takes about an hour
 #   make test-long PART=releases      only these parts, with commas; docs/develop/testing.md lists them. Takes ARGS, too
-#   make test RECORD=1                also record how long each file takes; the same for test-long
+#   make test RECORD=1                also record how long each file takes; the same for test-all and test-long
 #   make lint                         ruff, its check of the format, the manual's links, and mypy
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
-#   make test-fast                    those of `make test` that run on the compiled wheel; takes ARGS, too
+#   make test-fast                    those of `make test-all` that run on the compiled wheel; takes ARGS, too
 #   make generated                    regenerate the files that have "generated" in their paths, and copy the version
 #   make docs                         build the manual as a site, in site/
 #   make docs-serve                   the same, and show it at http://127.0.0.1:8000/; PORT=N for another port
@@ -21,9 +22,9 @@
 
 .DELETE_ON_ERROR:
 .SUFFIXES:
-.PHONY: help dev tell-time test test-long wheel fast test-fast lint generated docs docs-serve screenshot release \
-	install install-dev install-test install-docs install-bench install-peers install-peers-fast install-faults lock \
-	clean
+.PHONY: help dev tell-time test test-all test-long wheel fast test-fast lint generated docs docs-serve screenshot \
+	release install install-dev install-test install-docs install-bench install-peers install-peers-fast \
+	install-faults install-browser lock clean
 
 # The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that was built with
 # optimizations, or else the first that runs and is Python 3.11 or newer.
@@ -55,10 +56,12 @@ UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --
 # anew.
 export PYTHONDONTWRITEBYTECODE :=
 
-# Workers run whole files, the longest first (tests/parts.py). There are two more than CPUs, since tests of
-# real processes often wait.
+# Workers run whole files, the longest first (tests/parts.py). There are more workers than CPUs, since tests of
+# real processes often wait. The quick tests rarely do.
+SPARE_WORKERS := 2
+test: SPARE_WORKERS := 0
 WORKERS = --dist loadfile --no-loadscope-reorder --max-worker-restart=0 \
-	--tx $$(($$(getconf _NPROCESSORS_ONLN) + 2))\*popen
+	--tx $$(($$(getconf _NPROCESSORS_ONLN) + $(SPARE_WORKERS)))\*popen
 PART ?= long
 RECORDING = $(if $(filter 1,$(RECORD)),--record-durations)
 ifeq ($(origin PART)$(filter test-long,$(MAKECMDGOALS)),command line)
@@ -91,18 +94,21 @@ dev: install
 tell-time:
 	@echo 'make: on two CPUs, installing and compiling take 4 to 7 minutes, and the tests 7 to 15'
 
-# `install-test` prepares `test`, and may run with --jobs.
+# `install-test` prepares `test` and `test-all`, and may run with --jobs.
 ifdef ARGS
 install-test: install-dev
 test: install-dev
 	$(ON_SOURCES) $(ARGS)
 else
 install-test: $(TESTED)
-test: tell-time $(TESTED)
-	$(RUN_TESTS) --part=quick $(RECORDING)
+test: $(VENV)/.installed-test
+	$(ON_SOURCES) $(WORKERS) --part=quick $(RECORDING)
 endif
 
-# With another seed than `make test`, three times as many seeds, and the reason of each skip.
+test-all: tell-time $(TESTED)
+	$(RUN_TESTS) --part=all $(RECORDING) $(ARGS)
+
+# With another seed than `make test-all`, three times as many seeds, and the reason of each skip.
 test-long: export QUORATE_TEST_SEED ?= 1
 test-long: export QUORATE_TEST_TIMES ?= 3
 test-long: $(TESTED) install-docs
@@ -118,7 +124,7 @@ fast: $(FAST)/.installed
 	@echo 'use it like .venv: $(FAST)/bin/quorate dev --groups 16'
 
 test-fast: $(FAST)/.installed
-	$(ON_WHEEL) $(or $(ARGS),$(WORKERS) --part=quick)
+	$(ON_WHEEL) $(or $(ARGS),$(WORKERS) --part=all)
 
 lint: install-dev
 	$(BIN)/ruff check .
@@ -179,7 +185,11 @@ $(VENV)/.installed: requirements/pip.lock requirements/install.lock pyproject.to
 	$(PIP_PROJECT)
 	@touch $@
 
-$(VENV)/.installed-dev: requirements/dev.lock $(VENV)/.installed
+$(VENV)/.installed-test: requirements/test.lock $(VENV)/.installed
+	$(PIP_LOCKED) -r requirements/test.lock
+	@touch $@
+
+$(VENV)/.installed-dev: requirements/dev.lock $(VENV)/.installed-test
 	$(PIP_LOCKED) -r requirements/dev.lock
 	@touch $@
 
@@ -226,6 +236,11 @@ install-peers install-peers-fast:
 install-faults: install-dev
 	$(PIP_LOCKED) -r requirements/faults.lock
 
+# For the dashboard's tests and `make screenshot`. Needs root, on Debian.
+install-browser:
+	apt-get update --quiet --quiet
+	DEBIAN_FRONTEND=noninteractive apt-get install --quiet --quiet --yes --no-install-recommends chromium chromium-driver
+
 # Updates the lock files. Needs uv in the virtual environment.
 lock: | $(BIN)/python
 	echo pip | $(UV_COMPILE) $(UPGRADE) - -o requirements/pip.lock
@@ -242,6 +257,8 @@ lock: | $(BIN)/python
 		-o requirements/bench.lock
 	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) --extra peers -c requirements/dev.lock pyproject.toml - \
 		-o requirements/peers.lock
+	printf 'hypothesis\npytest\npytest-trio\npytest-xdist\n' | $(UV_COMPILE) $(UPGRADE) -c requirements/dev.lock - \
+		-o requirements/test.lock
 	printf 'sphinx\nmyst-parser\nfuro\n' | $(UV_COMPILE) $(UPGRADE) -c requirements/dev.lock - -o requirements/docs.lock
 
 clean:

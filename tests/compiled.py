@@ -1,4 +1,4 @@
-"""``make test``, ``make test-long`` and ``make test-fast``: run the tests on the installed, compiled wheel.
+"""Runs the tests on the installed, compiled wheel, for ``make test-all``, ``test-long`` and ``test-fast``.
 
 Tests marked ``interpreted`` replace a part of the core, or call it with stand-ins, which compiled code does
 not allow. They run in workers with the interpreter of an editable installation, if the arguments name one::

@@ -1,4 +1,4 @@
-"""The table: its columns, the cells that do not apply, and the cells that ``make test`` runs.
+"""The table: its columns, the cells that do not apply, and the cells that ``make test-all`` runs.
 
 A rule is a test with the decorator :func:`rule`. A cell is that test for one column.
 
@@ -133,7 +133,7 @@ QUICK = {
     "crowd": "native",
     "bad-logins": "native",
 }
-"""All rules, each with the column in which ``make test`` runs it."""
+"""All rules, each with the column in which ``make test-all`` runs it."""
 
 
 class Cell(NamedTuple):

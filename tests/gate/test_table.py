@@ -1,4 +1,4 @@
-"""The table has a column for every listener, and ``make test`` has a cell of each rule and each column."""
+"""The table has a column for every listener, and ``make test-all`` has a cell of each rule and column."""
 
 import dataclasses
 import importlib
@@ -14,7 +14,7 @@ LISTENERS = {column.way.option for column in COLUMNS.values()}
 
 
 def cells():
-    """The cells that the tests of this folder have, and whether ``make test`` runs each."""
+    """The cells that the tests of this folder have, and whether ``make test-all`` runs each."""
     found = {}
     for file in Path(__file__).parent.glob("test_*.py"):
         for test in vars(importlib.import_module(f"tests.gate.{file.stem}")).values():

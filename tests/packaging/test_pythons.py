@@ -57,7 +57,7 @@ def test_the_client_works_with_the_newest_packages(version, tmp_path):
     subprocess.run([python, "-m", "pip", "install", "--quiet", *PROJECT["dependencies"], *TOOLS], check=True)
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "QUORATE"))}
     done = subprocess.run(
-        [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick", *FILES, *QUIET],
+        [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=all", *FILES, *QUIET],
         cwd=ROOT,
         env={**inherited, "PYTHONPATH": str(ROOT)},
         capture_output=True,

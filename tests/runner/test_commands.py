@@ -1,4 +1,4 @@
-"""``make test`` and ``make test-long`` together run every test, and report every failure."""
+"""``make test-all`` and ``make test-long`` together run every test, and report every failure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 from tests import compiled
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import GUARD_S
-from tests.parts import DURATIONS, LONG, QUICK, named_parts
+from tests.parts import ALL, DURATIONS, LONG, QUICK, QUICK_FOLDERS, named_parts
 
 LIST = """
 import json, pathlib, sys, pytest
@@ -60,14 +60,14 @@ def parts_run_by(target: str) -> set[str]:
     return named_parts(text)
 
 
-def test_each_test_belongs_to_make_test_or_to_make_test_long(tmp_path: Path) -> None:
+def test_each_test_belongs_to_make_test_all_or_to_make_test_long(tmp_path: Path) -> None:
     path = f"import sys; sys.path.append({str(ROOT)!r})"
     done = run(sys.executable, "-P", "-c", path + LIST, tmp_path / "tests.json")
     assert done.returncode == 0, done.stdout + done.stderr
     tests = json.loads((tmp_path / "tests.json").read_text())
-    assert (parts_run_by("test"), parts_run_by("test-long")) == ({QUICK}, set(LONG))
-    assert all(parts for _, parts, _ in tests)
-    assert {part for _, parts, _ in tests for part in parts} == {QUICK, *LONG}
+    assert [*map(parts_run_by, ("test", "test-all", "test-long"))] == [{QUICK}, {ALL}, set(LONG)]
+    assert all(set(parts) - {QUICK} for _, parts, _ in tests)
+    assert {part for _, parts, _ in tests for part in parts} == {QUICK, ALL, *LONG}
 
     files = {ROOT / name.partition("::")[0] for name, _, _ in tests}
     assert files == set((ROOT / "tests").rglob("test_*.py"))
@@ -78,9 +78,10 @@ def test_each_test_belongs_to_make_test_or_to_make_test_long(tmp_path: Path) -> 
     assert [file for file in on_the_sources if not compiled.has_interpreted_tests(file)] == []
 
 
-def test_the_manual_names_each_part() -> None:
+def test_the_manual_names_each_part_and_each_quick_folder() -> None:
     page = (ROOT / "docs" / "develop" / "testing.md").read_text(encoding="utf-8")
     assert [part for part in LONG if f"| `{part}` |" not in page] == []
+    assert [one for one in QUICK_FOLDERS if f"`{one}`" not in page or not (ROOT / one).is_dir()] == []
 
 
 def test_durations_are_recorded_only_for_files_that_exist() -> None:
@@ -89,7 +90,7 @@ def test_durations_are_recorded_only_for_files_that_exist() -> None:
 
 
 def run_sample(folder: Path, text: str) -> subprocess.CompletedProcess[str]:
-    """Runs one file as ``make test`` runs all, with one worker of each kind."""
+    """Runs one file as ``make test-all`` runs all, with one worker of each kind."""
     if not compiled.IS_COMPILED:
         pytest.skip("the core is not compiled here")
     (folder / "test_sample.py").write_text(text)
@@ -103,7 +104,7 @@ def run_sample(folder: Path, text: str) -> subprocess.CompletedProcess[str]:
         "-p",
         "tests.seeding",
         "--part",
-        QUICK,
+        ALL,
         "-p",
         "tests.completeness",
         "--dist=loadfile",

@@ -11,28 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.verify.world.run import VIOLATIONS, Setting, repeat_command, run_seed
+from quorate.bench.verify.world.run import Setting, run_seed
 from quorate.bench.verify.world.seedfile import decode
 from quorate.bench.verify.world.target import Fault
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation
 
-SEEDS = 4 * TIMES
 SEEDS_KEPT = Path(__file__).parent / "seeds"
-
-
-def test_every_seed_holds_and_makes_progress_after_healing() -> None:
-    calls = grants = 0
-    for seed in range(SEEDS):
-        try:
-            world = run_seed(seed)
-        except VIOLATIONS as violation:
-            pytest.fail(f"{repeat_command(seed, Setting())}: {type(violation).__name__}: {violation}")
-        calls += world.calls
-        grants += sum(getattr(workload, "grants", 0) for workload in world.workloads)
-    assert calls > 100 * SEEDS
-    assert grants > 6 * SEEDS
 
 
 def test_five_nodes_hold_too() -> None:

@@ -33,6 +33,7 @@ async def everything(kv: Kv, revision: int | None = None) -> dict[Any, Any]:
     return {key: value async for key, value in kv.items(revision=revision)}
 
 
+@pytest.mark.slow
 async def test_every_earlier_revision_can_be_read_until_it_is_compacted(kv: Kv, port: LocalPort) -> None:
     random, held = Random(5), dict[Any, Any]()
     keys: list[str | bytes | int] = ["a", "a\x00", "a\x00\xff", "b", "ä", b"a", b"a\x00", 1, -1]

@@ -30,6 +30,8 @@ from quorate import TooLarge, Unreadable
 from quorate.primitives.handles.values import PLAIN, codec_of
 from quorate.primitives.wire.codec import check_name, decode_value, encode_exact_key, encode_key, encode_value
 
+pytestmark = pytest.mark.slow
+
 T = TypeVar("T")
 ID = UUID("12345678-1234-5678-1234-567812345678")
 NOON = datetime(2030, 1, 2, 12, tzinfo=UTC)

@@ -23,6 +23,8 @@ from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=["asyncio", "uvloop"])
 def run(request: pytest.FixtureRequest) -> Callable[[Awaitable[Any]], Any]:

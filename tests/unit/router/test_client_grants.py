@@ -18,6 +18,7 @@ from tests.helpers.waiting import GUARD_S
 
 
 @both_loops
+@pytest.mark.slow
 async def test_a_lock_that_is_granted_after_its_slot_moved_reaches_a_busy_client(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -14,6 +14,8 @@ import pytest
 from quorate.router.lines import write_line
 from tests.helpers.devprocess import environment
 
+pytestmark = pytest.mark.slow
+
 NODE = """
 import sys, structlog, trio, quorate
 from quorate.ops.cli import logs

@@ -27,6 +27,8 @@ from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.slow
+
 
 @asynccontextmanager
 async def cancelled_once_waiting(cluster: ModelCluster) -> AsyncIterator[None]:

@@ -23,6 +23,7 @@ async def pair(**options: int) -> AsyncIterator[tuple[SocketLink, SocketLink, tr
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_bytes_arrive_in_order_whether_sent_at_once_or_queued() -> None:
     async with pair() as (near, far, nursery):
         nursery.start_soon(near.run)

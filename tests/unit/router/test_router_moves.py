@@ -31,6 +31,8 @@ from tests.helpers.moving_model import Cell, MovingCluster
 from tests.helpers.router_driver import Driver, counter, lock, number, spread_map
 from tests.helpers.router_model import RandomFaults
 
+pytestmark = pytest.mark.slow
+
 _NUMBER = struct.Struct(">q")
 _U64 = struct.Struct(">Q")
 SHORT = SessionSettings(timeout_ms=1000, idle_ms=3000)

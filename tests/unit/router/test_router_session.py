@@ -405,6 +405,7 @@ def of_level_11() -> ModelCluster:
 
 
 @pytest.mark.parametrize("seen", [0, 500])
+@pytest.mark.slow
 def test_as_many_cancelled_calls_as_may_wait_leave_room_for_others(seen: int) -> None:
     """The group keeps the answers of granted calls until they are withdrawn, and takes no other command while
     it keeps too many."""

@@ -42,6 +42,7 @@ def freeze(driver: Driver, node: int) -> None:
 
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.slow
 def test_each_of_many_freezes_delays_calls_alike_and_ends_no_lock(seed: int) -> None:
     driver = connected(seed, timeout_ms=3000)
     for name in NAMES:

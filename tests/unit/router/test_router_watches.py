@@ -272,6 +272,7 @@ def test_a_watch_can_resume_within_a_revision_while_the_history_has_the_rest() -
     assert keys(received(driver, again, 13)) == [f"k{at:02}" for at in range(7, 20)]
 
 
+@pytest.mark.slow
 def test_a_watch_that_waits_for_its_primitive_gets_events_before_calls_return() -> None:
     for seed in range(40):
         cluster = ModelCluster()

@@ -180,6 +180,7 @@ def _run(steps: list[Any], *, disturbed: bool) -> tuple[list[Applied], dict[byte
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(STEPS, max_size=60))
+@pytest.mark.slow
 def test_flushes_and_restarts_show_neither_in_answers_nor_in_rows(steps: list[Any]) -> None:
     plain, rows = _run(steps, disturbed=False)
     disturbed, other_rows = _run(steps, disturbed=True)

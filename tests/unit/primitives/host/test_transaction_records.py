@@ -85,6 +85,7 @@ def test_each_command_does_in_a_transaction_what_it_does_alone_or_says_why_not(t
 
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(4 * TIMES))
+@pytest.mark.slow
 def test_random_transactions_change_nothing_if_they_fail_and_break_no_invariant(seed: int) -> None:
     chance, slot = random.Random(seed), Slot([type_ for type_ in TYPES if not OPERATIONS[type_].has_class])
     arguments, waiting, applied = Arguments(chance), Session(slot.group), 0

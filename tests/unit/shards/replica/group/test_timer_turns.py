@@ -48,6 +48,7 @@ def test_the_number_of_timers_in_a_record_follows_the_rows_they_write() -> None:
 
 @pytest.mark.cluster
 @pytest.mark.interpreted
+@pytest.mark.slow
 async def test_groups_remove_cleared_maps_one_group_at_a_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

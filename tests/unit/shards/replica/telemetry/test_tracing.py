@@ -36,6 +36,8 @@ from quorate.shards.replica.telemetry.traces import CONTEXT_BYTES, WAITING_MAX, 
 from tests.helpers.ports import free_port
 from tests.helpers.waiting import GUARD_S, PAUSE_S
 
+pytestmark = pytest.mark.slow
+
 SLOW = "x" * 1_000_000
 """A value that no disk writes within a millisecond."""
 

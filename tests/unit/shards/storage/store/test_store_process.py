@@ -20,6 +20,8 @@ from tests.helpers.devprocess import free_port
 from tests.unit.shards.node.test_node_run import a_config, running
 from tests.unit.shards.storage.store.test_store_rocks import Opened, put
 
+pytestmark = pytest.mark.slow
+
 FORKING = """
 import os, signal, sys
 from pathlib import Path
