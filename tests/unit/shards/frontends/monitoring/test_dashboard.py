@@ -163,7 +163,7 @@ async def test_with_access_control_pages_need_a_token_and_changes_an_administrat
             await client.admin("user-set", user, [role] if role else [])
             tokens[user], kept = new_token(user)
             await client.admin("token-add", *kept)
-        url = f"quorate://127.0.0.1:{page.port - 50}"
+        url = f"quorate://127.0.0.1:{page.port - 200}"
         async with quorate.connect(url, token=tokens["alice"]) as administrator:
             await administrator.admin("access-switch", True)
         change = {"group": 1, "node": 1}
