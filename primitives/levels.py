@@ -68,5 +68,8 @@ LEVEL_OF_PLAIN_JOURNAL: Final = 12
 LEVEL_OF_RISING_TERM: Final = 12
 """Every node tells etcd's clients a term that rises with elections. Earlier releases always tell 1."""
 
-LEVEL: Final = 12
+LEVEL_OF_UNDELIVERED: Final = 13
+"""Replicated state says which answers have reached no client, so any leader takes them back."""
+
+LEVEL: Final = 13
 """The highest level that this release knows."""

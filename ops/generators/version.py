@@ -13,7 +13,7 @@ from quorate.primitives.version import VERSION
 _MAVEN: Final = r"(<artifactId>quorate</artifactId>\s*<version>)[^<]+"
 _CHART: Final = r"(?m)^((?:version|appVersion): ).+"
 PLACES: Final = {
-    "CHANGELOG.md": r"\A(# Changelog\n\n## ).+",
+    "CHANGELOG.md": r"(?s)\A(# Changelog\n.*?\n## )\d\S+",
     "docs/use/languages.md": _MAVEN,
     "examples/java/pom.xml": _MAVEN,
     "ops/deploy/helm/quorate/Chart.yaml": _CHART,
