@@ -15,14 +15,17 @@ from io import BytesIO
 from pathlib import Path
 from typing import Final
 
+from quorate.primitives.levels import LEVEL
 from tests.helpers.archives import unpack
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 ARCHIVES: Final = ROOT / "tests" / "fixtures" / "releases"
-LEVELS: Final = {"a58100e": 1, "90a6625": 2, "7963c63": 4, "b80184d": 5, "d64f9b6c": 7}
+LEVELS: Final = {"a58100e": 1, "90a6625": 2, "7963c63": 4, "b80184d": 5, "d64f9b6c": 7, "2cee5d30": 12}
 """Their commits, each with the highest level that it knows."""
 RELEASES: Final = tuple(LEVELS)
 """The first one's clients and nodes state no range of versions."""
+BELOW_LEVEL: Final = tuple(release for release, level in LEVELS.items() if level < LEVEL)
+"""The releases that do not know today's feature level."""
 ON_DATABASE: Final = "e0cc8e42"
 """The last release whose journal in PostgreSQL has format 1."""
 PACKAGES: Final = ("quorate", "ops", "shards", "router", "raftgroup", "primitives")

@@ -17,7 +17,7 @@ from quorate.bench.verify.holding.__main__ import change_groups
 from quorate.bench.verify.holding.holders import Holders
 from quorate.primitives.errors import QuorateError, UpgradeNeeded
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
-from tests.compat.former import LEVELS
+from tests.compat.former import BELOW_LEVEL, RELEASES
 from tests.compat.test_former_release import use_every_handle
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import CODE, quorate
@@ -25,6 +25,8 @@ from tests.helpers.nodeprocess import Cluster, a_cluster, refused
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
+LATEST = list(dict.fromkeys((RELEASES[-1], BELOW_LEVEL[-1])))
+"""The last release. While that has today's level, also the last one whose upgrade raises the level."""
 
 
 class Counting:
@@ -85,10 +87,11 @@ def change_under_load(cluster: Cluster, counting: Counting, *changes: tuple[str,
         counting.wait_for_more()
 
 
+@pytest.mark.parametrize("release", LATEST)
 def test_a_cluster_of_the_last_release_is_upgraded_node_by_node_under_load(
-    tmp_path: Path, releases: list[Path]
+    tmp_path: Path, releases: list[Path], release: str
 ) -> None:
-    last = releases[-1]
+    last = releases[RELEASES.index(release)]
     with a_cluster(tmp_path, groups=2) as cluster:
         cluster.start(*NAMES, code=last)
         cluster.wait_until_ready(*NAMES)
@@ -105,12 +108,13 @@ def test_a_cluster_of_the_last_release_is_upgraded_node_by_node_under_load(
 
 
 @pytest.mark.long("releases")
+@pytest.mark.parametrize("release", LATEST)
 def test_clients_lose_nothing_while_groups_come_and_go_around_an_upgrade(
-    tmp_path: Path, releases: list[Path]
+    tmp_path: Path, releases: list[Path], release: str
 ) -> None:
     """Slots leave at the former level, and return at the new one."""
     with a_cluster(tmp_path, groups=2) as cluster:
-        cluster.start(*NAMES, code=releases[-1])
+        cluster.start(*NAMES, code=releases[RELEASES.index(release)])
         cluster.wait_until_ready(*NAMES)
         holders = Holders(cluster.url(), clients=20, things=1000, names=10_000, session_timeout=GUARD_S)
         dice = random.Random(SEED)
@@ -132,7 +136,7 @@ def test_clients_lose_nothing_while_groups_come_and_go_around_an_upgrade(
 def test_a_cluster_is_upgraded_under_load_and_can_go_back_until_its_level_is_raised(
     tmp_path: Path, releases: list[Path]
 ) -> None:
-    older = [code for code, level in zip(releases, LEVELS.values(), strict=True) if level < LEVEL]
+    older = releases[: len(BELOW_LEVEL)]
     first, last = older[0], older[-1]
     with a_cluster(tmp_path, groups=2) as cluster:
         cluster.start(*NAMES, code=first)

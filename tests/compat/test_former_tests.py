@@ -1,0 +1,149 @@
+"""The last release's examples, runnable blocks and public tests pass unchanged on today's package."""
+
+from __future__ import annotations
+
+import shutil
+import signal
+import subprocess
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree
+
+import pytest
+
+from quorate.primitives.levels import LEVEL
+from tests.compat.former import LEVELS, RELEASES
+from tests.compat.former_tests import archive_of, is_test_file, public_tests
+from tests.helpers.archives import unpack
+from tests.helpers.devprocess import CODE, environment
+from tests.helpers.waiting import GUARD_S
+from tests.time_limit import allow
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
+
+EXCEPTIONS: Final[dict[str, str]] = {}
+"""The ids of the release's tests that must fail now, each with the wrong result that was corrected."""
+FORBIDS_ADDITIONS: Final = "tests/docs/test_api_page.py::test_the_api_page_describes_every_public_name"
+"""This test does not run: the release's manual cannot describe names that came later."""
+
+ARCHIVE: Final = archive_of(RELEASES[-1])
+with tarfile.open(ARCHIVE) as _archive:
+    FILES: Final = sorted(filter(is_test_file, _archive.getnames()))
+
+
+@pytest.fixture(scope="module")
+def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The unpacked archive. Where its manual shows what ``cluster upgrade`` prints, it gets today's level."""
+    folder = tmp_path_factory.mktemp("release")
+    unpack(ARCHIVE, folder)
+    for page in (folder / "docs").rglob("*.md"):
+        page.write_bytes(
+            page.read_bytes().replace(b"\nlevel %d\n" % LEVELS[RELEASES[-1]], b"\nlevel %d\n" % LEVEL)
+        )
+    return folder
+
+
+def python(tree: Path, code: Path, *arguments: str) -> int:
+    """Runs Python in ``tree``, with the package in ``code``. Returns its exit code."""
+    # The release's tests run as in its own CI, whatever the seed and the options of this run.
+    env = environment(
+        PYTHONPATH=str(code),
+        PYTHONHASHSEED="0",
+        PYTEST_ADDOPTS="",
+        QUORATE_TEST_SEED="",
+        QUORATE_TEST_TIMES="",
+    )
+    with subprocess.Popen([sys.executable, *arguments], cwd=tree, env=env) as process:
+        try:
+            return process.wait()
+        finally:
+            process.send_signal(signal.SIGINT)  # If it still runs, its fixtures stop their nodes.
+            try:
+                process.wait(GUARD_S)
+            finally:
+                process.kill()
+
+
+def judge(tree: Path, file: str, code: Path, exceptions: dict[str, str]) -> None:
+    """Runs a file of the release's tests. Exactly its ``exceptions`` must fail."""
+    with tempfile.TemporaryDirectory() as folder:
+        report = Path(folder, "report.xml")
+        options = (
+            "-rfEs",
+            f"--deselect={FORBIDS_ADDITIONS}",
+            f"--junitxml={report}",
+            f"--basetemp={folder}/tests",
+        )
+        ended = python(tree, code, "-m", "pytest", *options, file)
+        cases = list(ElementTree.parse(report).iter("testcase"))
+    failed = {
+        f"{file}::{case.get('name')}" for case in cases if case.findall("failure") + case.findall("error")
+    }
+    assert failed == {test for test in exceptions if test.startswith(f"{file}::")}, sorted(failed)
+    skips = [skip.get("message") for case in cases for skip in case.findall("skipped")]
+    if skips and len(skips) == len(cases):
+        pytest.skip(f"{file}: {skips[0]}")
+    assert ended == (pytest.ExitCode.TESTS_FAILED if failed else pytest.ExitCode.OK)
+
+
+@pytest.mark.parametrize("file", FILES)
+def test_the_last_releases_tests_pass_on_todays_package(tree: Path, file: str) -> None:
+    allow(3)  # Each test in the file has its own timeout.
+    judge(tree, file, CODE, EXCEPTIONS)
+
+
+def test_the_releases_tests_import_their_own_helpers_and_todays_package(tree: Path) -> None:
+    assert not (tree / "quorate").exists()
+    program = (
+        "from tests.helpers.devprocess import CODE, ROOT\n"
+        f"assert (str(CODE), str(ROOT)) == {(str(CODE), str(tree))}, (CODE, ROOT)"
+    )
+    assert python(tree, CODE, "-c", program) == 0
+
+
+def test_a_changed_behaviour_fails_unless_it_is_an_exception(tree: Path, tmp_path: Path) -> None:
+    """Reverses the priorities of a work queue, which the API snapshot does not notice."""
+    shutil.copytree(CODE / "quorate", tmp_path / "quorate")
+    for library in CODE.glob("quorate__mypyc*"):
+        shutil.copy(library, tmp_path)
+    handles = tmp_path / "quorate/router/blocking/handles_generated.py"  # The wheel does not compile it.
+    handles.write_bytes(handles.read_bytes().replace(b"priority=priority", b"priority=-priority"))
+    file = "tests/docs/test_differences_from_other_systems.py"
+    test = f"{file}::test_the_highest_priority_comes_first"
+    with pytest.raises(AssertionError, match=test):
+        judge(tree, file, tmp_path, EXCEPTIONS)
+    judge(tree, file, tmp_path, EXCEPTIONS | {test: "The highest priority came first."})
+
+
+def test_each_exception_names_an_archived_file_and_a_wrong_result() -> None:
+    for test, wrong_result in EXCEPTIONS.items():
+        assert test.partition("::")[0] in FILES
+        assert wrong_result
+
+
+def test_the_archive_has_the_tests_of_the_examples_the_manual_and_the_command_line() -> None:
+    needed = ("examples", "example_programs", "tutorial", "operators_guide", "cli_primitives", "plugin")
+    assert {f"test_{name}" for name in needed} <= {Path(file).stem for file in FILES}
+    assert len(FILES) >= 40
+
+
+@pytest.mark.parametrize(
+    ("line", "is_public"),
+    [
+        ("from quorate import blocking", True),
+        ("from quorate.primitives.errors import QuorateError", True),
+        ("from quorate.primitives.wire import codec", False),
+        ("patch('quorate.primitives.levels.LEVEL')", False),
+    ],
+)
+def test_a_file_is_chosen_only_if_it_and_its_helpers_name_nothing_internal(
+    line: str, is_public: bool
+) -> None:
+    tests = {
+        "tests/a/test_direct.py": f"pytest.mark.cluster\n{line}",
+        "tests/a/test_indirect.py": "pytest.mark.cluster\nfrom tests.helper import one",
+    }
+    assert public_tests({**tests, "tests/helper.py": line}) == (set(tests) if is_public else set())
