@@ -12,6 +12,7 @@ it, and only this tells a damaged record at the end of the log from one that was
 from __future__ import annotations
 
 from collections.abc import Callable, Set
+from dataclasses import replace
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId
@@ -23,6 +24,8 @@ from quorate.shards.storage.store.store_writer import StoreWriter
 
 _WRITTEN_A_ROUND: Final = 512
 """Groups that are due and that one round writes, at most."""
+FULL_TAIL_BYTES: Final = 256 << 10
+"""The tail of each log on a full disk. Some must stay, since a full follower takes no snapshot."""
 _PACES: Final = 5
 _PACE_PARTS: Final = 8
 """The slowest node waits for 12 parts of the interval where the fastest waits for 8."""
@@ -39,6 +42,10 @@ class Flushes:
         self._connected: Final = context.connected_peers
         self._awaited: Final = awaited
         self._settings: Final = context.settings
+        tail_bytes = min(FULL_TAIL_BYTES, context.settings.log_tail_bytes)
+        self._settings_if_full: Final = replace(context.settings, log_tail_bytes=tail_bytes)
+        self._disk: Final = context.disk
+        self._was_full = False
         self._writer: Final = writer
         self._due: Final[dict[GroupId, int]] = {}
         """Groups with unwritten changes, and when each is due, in order."""
@@ -79,12 +86,19 @@ class Flushes:
         self._flush(now_ms, chosen, batch)
         if cuts:
             self._cut_at_ms = now_ms + self._settings.log_cut_interval_ms
-            for group in list(self._uncut):
-                driver = self._groups[group]
-                driver.cut_log(batch, self._settings, self._connected)
-                if driver.is_quiesced and not driver.applying.is_dirty:
-                    del self._uncut[group]
+            self._cut_logs(batch)
         self._write(batch)
+
+    def _cut_logs(self, batch: Batch) -> None:
+        is_full = bool(self._disk.shortage)
+        if is_full and not self._was_full:
+            self._uncut.update(dict.fromkeys(self._groups))
+        self._was_full = is_full
+        for group in list(self._uncut):
+            driver = self._groups[group]
+            driver.cut_log(batch, self._settings_if_full if is_full else self._settings, self._connected)
+            if driver.is_quiesced and not driver.applying.is_dirty:
+                del self._uncut[group]
 
     def write_now(self, now_ms: int, groups: list[GroupId]) -> bool:
         """Writes these groups before they are due. Returns whether the store has taken everything."""

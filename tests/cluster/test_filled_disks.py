@@ -7,8 +7,8 @@ import itertools
 import os
 import time
 import urllib.request
-from collections.abc import Iterator
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -101,6 +101,33 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
     finally:
         node.end()
     assert "the disk is full" in node.said()
+
+
+def test_deleting_the_map_that_filled_the_disk_frees_its_space(disks: list[Path], tmp_path: Path) -> None:
+    disk, port = disks[0], free_port(1)
+    flags = ["--name", "n1", "--data", str(disk / "n1"), "--listen", f"127.0.0.1:{port}"]
+    node = NodeProcess(flags, tmp_path / "err")
+
+    async def run() -> None:
+        async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
+            with pytest.raises(quorate.DiskFull):
+                for number in range(10 * DISK_MIB):
+                    await client.map("large").put(number, os.urandom(200_000))
+            with trio.fail_after(GUARD_S):
+                await when_taken(client.map("large").delete)
+                await when_taken(lambda: client.map("small").put("key", 1))
+
+    async def when_taken(call: Callable[[], Awaitable[object]]) -> object:
+        while True:
+            with suppress(quorate.DiskFull):
+                return await call()
+            await trio.sleep(0.1)
+
+    try:
+        node.wait_until_ready()
+        trio.run(run)
+    finally:
+        node.end()
 
 
 def test_a_table_that_finds_the_disk_full_only_delays_writes(disks: list[Path]) -> None:

@@ -27,7 +27,7 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import Store
 from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.storage.store.directory import StoreDirectory
-from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 
 NODES: Final = (NodeId(1), NodeId(2), NodeId(3))
 FOUNDING: Final = InitialCluster(
@@ -187,7 +187,8 @@ class Replay:
         self._clock: Final = ManualClock()
         self._place: Final = tempfile.TemporaryDirectory(prefix="quorate-micro-")
         self._directory: Final = StoreDirectory.open(Path(self._place.name) / "data", f"n{node}")
-        self._store: Final = RocksStore.open(self._directory)
+        # The reclaimer goes by the clock, so its instructions would differ from run to run.
+        self._store: Final = RocksStore.open(self._directory, StoreSettings(reclaims=False))
         self._engine: Final = _engine(node, self._store, self._clock)
 
     def run(self, heard: Sequence[Heard]) -> int:

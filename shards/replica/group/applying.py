@@ -523,7 +523,9 @@ class LogCut:
         index = max(written - settings.log_tail_entries, self._index_at(total - settings.log_tail_bytes))
         if needed is not None and needed < index:
             index = max(needed, self._index_at(total - settings.log_held_bytes))
-        if index < self._log.first_index() + min(CUT_MIN, settings.log_tail_entries):
+        first = self._log.first_index()
+        is_large = self._index_at(total - 2 * settings.log_tail_bytes) >= first  # Even if it has few entries.
+        if index < first + (0 if is_large else min(CUT_MIN, settings.log_tail_entries)):
             return
         while len(sizes) > 1 and sizes[1][0] <= index:
             del sizes[0]

@@ -16,14 +16,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from rocksdict import (
     AccessType,
     BlockBasedIndexType,
     BlockBasedOptions,
+    BottommostLevelCompaction,
     Cache,
     ColumnFamily,
+    CompactOptions,
     DBCompressionType,
     DBRecoveryMode,
     Env,
@@ -51,7 +53,9 @@ from quorate.shards.storage.store.cursors import Cursor
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.layout import (
     KEYS_END,
+    LOG_KEY,
     ROUND_KEY,
+    STATE_PREFIX,
     STORE_KEY,
     decode_round,
     encode_round,
@@ -63,7 +67,10 @@ from quorate.shards.storage.store.loading import check_logs, stored_replicas, to
 from quorate.shards.storage.store.log_times import LogTimes
 from quorate.shards.storage.store.notes_file import NotesFile
 from quorate.shards.storage.store.pacing import WritePacer
+from quorate.shards.storage.store.reclaimer import Reclaimer
 from quorate.shards.storage.store.recovery import prepare, repair_log, view_of_options, view_without_log
+from quorate.shards.storage.store.removals import TABLE_BYTES, Span, TableFile, tables_in
+from quorate.shards.storage.store.scan_timing import ScanTiming
 from quorate.shards.storage.store.space import DiskSpace
 from quorate.shards.storage.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds, forward
 
@@ -83,6 +90,7 @@ sync, and the sync thread hands them to the system. This saves the engine a syst
 killed process loses its unsynced writes, as after a power failure; those were not acknowledged."""
 
 _NO_SPACE: Final = "No space left on device"
+_CANCELLED: Final = "Shutdown in progress"
 _OLDEST_LOG: Final = "min-log-number-to-keep"
 _THREADS: Final = BackgroundThreads(Env)
 
@@ -108,9 +116,11 @@ class StoreSettings:
     is_offline: bool = False
     """Whether a command uses the store, and no node. A full disk then raises :class:`StoreFull`. A node waits
     for space instead, and reports that; a command would hang."""
+    reclaims: bool = True
+    """Whether a thread compacts where rows were removed."""
 
 
-OFFLINE: Final = StoreSettings(is_offline=True)
+OFFLINE: Final = StoreSettings(is_offline=True, reclaims=False)
 
 
 class RocksStore:
@@ -135,6 +145,8 @@ class RocksStore:
         self._logs: dict[GroupId, GroupLog] = {}
         self._refused: RocksBatch | None = None
         self._pacer: Final = WritePacer(time.monotonic, self.write_limit)
+        self._scans: Final = ScanTiming()
+        self._reclaimer: Final = Reclaimer(_Compactor(self._families, space), space, self._scans)
         self._last_round = 0
         self._synced = 0
         self._is_closed = False
@@ -168,7 +180,7 @@ class RocksStore:
         try:
             store = cls(
                 directory,
-                _open(directory, settings, is_new=not exists),
+                _open(directory, settings, space.reserve, is_new=not exists),
                 space,
                 is_offline=settings.is_offline,
             )
@@ -181,6 +193,8 @@ class RocksStore:
                 store._begin()
             # The stubs of rocksdict describe this property as a method.
             store._unsynced.__setattr__("disable_wal", settings.is_cache)
+            if settings.reclaims:
+                store._reclaimer.start()
         except StoreDamaged as damage:
             store.close()
             if directory.is_damaged:
@@ -266,18 +280,23 @@ class RocksStore:
         rows = WriteBatch(raw_mode=True)
         put, handles = rows.put, self._handles
         put(ROUND_KEY, encode_round(batch.round_number, self._synced), handles[META])
-        for family, begin, end in batch.ranges:
+        removed: list[bytes] = []
+        ranges = list(batch.ranges)
+        for family, begin, end in ranges:
             rows.delete_range(begin, end, handles[family])
         for family, key, value in batch.rows:
             if value is None:
                 rows.delete(key, handles[family])
+                if family == STATE:
+                    removed.append(key)
             elif isinstance(value, bytes):
                 if family != STATE_RANGE:
                     put(key, value, handles[family])
                 else:
                     rows.delete_range(key, value, handles[STATE])
+                    ranges.append((STATE, key, value))
             else:
-                _put_all(rows, key, value, handles[STATE])
+                _put_all(rows, key, value, handles[STATE], removed)
         size = rows.size_in_bytes()
         if not self.space.has_room(size):
             if self._is_offline:
@@ -300,6 +319,8 @@ class RocksStore:
         self._refused = None
         self._pacer.accepted(size)
         self._last_round = batch.round_number
+        if removed or ranges:
+            self._reclaimer.removed(removed, ranges)
         for append in batch.appends:
             self.log(append.group).wrote(append.last)
         for cut in batch.cuts:
@@ -414,7 +435,7 @@ class RocksStore:
         options = ReadOptions()
         options.set_iterate_upper_bound(end)
         try:
-            cursor = Cursor(family.iter(options), options, self.failure)
+            cursor = Cursor(self._scans.sampled(family.iter(options)), options, self.failure)
         except Exception as error:
             raise self.failure(error) from error
         self._cursors.add(cursor)
@@ -432,6 +453,7 @@ class RocksStore:
         try:
             self.sync()
         finally:
+            self._reclaimer.close()
             for cursor in list(self._cursors):
                 cursor.release()
             self._handles.clear()
@@ -446,7 +468,8 @@ class RocksStore:
             try:
                 part.close()
             except Exception as error:
-                failed = failed or error
+                if _CANCELLED not in str(error):  # A cancelled flush leaves its rows in the synced log.
+                    failed = failed or error
         if failed is not None and not _is_pause(failed):  # The synced log has what no table could take.
             if self._is_offline and _NO_SPACE in str(failed):
                 raise self._full() from failed
@@ -476,14 +499,80 @@ class _Live:
         return self._store.cursor(self._family, end)
 
 
+class _Compactor:
+    """See :class:`quorate.shards.storage.store.reclaimer.Compactor`."""
+
+    __slots__ = ("_families", "_listed", "_space")
+
+    def __init__(self, families: list[Rdict], space: DiskSpace) -> None:
+        self._families: Final = list(families)
+        self._space: Final = space
+        self._listed: Final[dict[int, tuple[int, list[TableFile]]]] = {}
+
+    def tables(self, family: int) -> Sequence[TableFile]:
+        """The family's tables. Reads only memory."""
+        part = self._families[family]
+        version = _number(part, "current-super-version-number")
+        if family not in self._listed or self._listed[family][0] != version:
+            tables = [_table_file(file) for file in part.live_files()]
+            self._listed[family] = version, [table for table in tables if _family_of(table) == family]
+        return self._listed[family][1]
+
+    def compact(self, family: int, span: Span) -> bool:
+        """Flushes the family, and compacts the span through all levels."""
+        if not self._flush(family):
+            return False
+        if self._space.is_low:
+            for other in range(len(FAMILIES)):  # The write-ahead log stays until all are in tables.
+                self._flush(other)
+        before = set(tables_in(span, self.tables(family)))
+        options = CompactOptions()
+        # Otherwise a table may just move to the last level, with its tombstones.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
+        self._families[family].compact_range(span.begin, span.end, options)  # It reports no errors.
+        return not before or not before.issubset(self.tables(family))
+
+    def cancel(self) -> None:
+        """Ends all flushes and compactions, without waiting for them."""
+        self._families[STATE].cancel_all_background(False)
+
+    def _flush(self, family: int) -> bool:
+        part = self._families[family]
+        if self._space.free < 2 * _number(part, "cur-size-all-mem-tables") + _MIB:
+            return False
+        try:
+            part.flush(True)
+        except Exception:  # RocksDB keeps the error, and the next write or the closing reports it.
+            return False
+        return True
+
+
+def _table_file(file: Mapping[str, Any]) -> TableFile:
+    first, last = file["start_key"], file["end_key"]
+    return TableFile(file["name"], file["level"], first, last, file["size"], file["num_deletions"])
+
+
+def _family_of(table: TableFile) -> int:
+    """rocksdict lists the tables of all families together, so this goes by the length of a key."""
+    if len(table.first) < STATE_PREFIX.size:
+        return META
+    return LOG if len(table.first) == LOG_KEY.size else STATE
+
+
 def _put_all(
-    batch: WriteBatch, prefix: bytes, rows: Mapping[bytes, bytes | None], handle: ColumnFamily
+    batch: WriteBatch,
+    prefix: bytes,
+    rows: Mapping[bytes, bytes | None],
+    handle: ColumnFamily,
+    removed: list[bytes],
 ) -> None:
-    """Sets rows, or deletes those whose value is None."""
+    """Sets rows, or deletes those whose value is None and adds their keys to ``removed``."""
     put = batch.put
     for key, value in rows.items():
         if value is None:
-            batch.delete(prefix + key, handle)
+            whole = prefix + key
+            batch.delete(whole, handle)
+            removed.append(whole)
         else:
             put(prefix + key, value, handle)
 
@@ -518,11 +607,11 @@ def _mark(directory: StoreDirectory, reason: str) -> StoreDamaged:
         return StoreDamaged(f"{reason}; the directory could not be marked as damaged: {error.strerror}")
 
 
-def _open(directory: StoreDirectory, settings: StoreSettings, *, is_new: bool) -> Rdict:
+def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, is_new: bool) -> Rdict:
     cache = Cache(settings.cache_bytes)
     with view_of_options(directory, _OPTIONS) as view:
         options, _ = Options.load_latest(str(view))
-    _set_family(options, cache, 64 << 10)  # The default column family, which has no rows.
+    _set_family(options, cache, 64 << 10, reserve)  # The default column family, which has no rows.
     options.create_if_missing(is_new)
     options.create_missing_column_families(is_new)
     # The log was checked before, so any fault that is still there must stop the opening.
@@ -531,17 +620,17 @@ def _open(directory: StoreDirectory, settings: StoreSettings, *, is_new: bool) -
     options.set_max_total_wal_size(settings.wal_bytes_max)
     options.set_max_background_jobs(settings.background_jobs)
     _bound_open_files(options)
-    options.set_skip_stats_update_on_db_open(True)
     options.set_stats_dump_period_sec(0)
     options.set_stats_persist_period_sec(0)
     options.set_keep_log_file_num(4)
     options.set_max_log_file_size(_MIB)
+    options.set_avoid_unnecessary_blocking_io(True)  # Otherwise the end of a scan may delete old tables.
     options.set_recycle_log_file_num(0)
     options.set_bytes_per_sync(_MIB)  # Otherwise a sync of the log may wait for a whole new table.
     buffers = {"log": settings.write_buffer_bytes, "meta": _MIB, "state": settings.write_buffer_bytes}
     families = {name: Options(raw_mode=True) for name in FAMILIES}
     for name, family in families.items():
-        _set_family(family, cache, buffers[name])
+        _set_family(family, cache, buffers[name], reserve)
     return Rdict(str(directory.database), options, column_families=families)
 
 
@@ -557,7 +646,7 @@ def _bound_open_files(options: Options) -> None:
     options.set_max_file_opening_threads(1)
 
 
-def _set_family(options: Options, cache: Cache, write_buffer_bytes: int) -> None:
+def _set_family(options: Options, cache: Cache, write_buffer_bytes: int, reserve: int) -> None:
     tables = BlockBasedOptions()
     tables.set_block_cache(cache)
     tables.set_cache_index_and_filter_blocks(True)
@@ -572,12 +661,15 @@ def _set_family(options: Options, cache: Cache, write_buffer_bytes: int) -> None
     options.set_block_based_table_factory(tables)
     options.set_write_buffer_size(write_buffer_bytes)
     options.set_max_write_buffer_number(3)
-    options.set_target_file_size_base(16 * _MIB)
+    options.set_target_file_size_base(TABLE_BYTES)
     # Most rows are overwritten or deleted within seconds. Late compactions have less to rewrite.
-    options.set_level_zero_file_num_compaction_trigger(16)
+    # But each must fit into the disk's reserve. After one has run out of space, RocksDB refuses all that are
+    # as large, even if they would only drop removed rows.
+    options.set_level_zero_file_num_compaction_trigger(max(2, reserve // 2 // TABLE_BYTES))
+    options.set_max_bytes_for_level_base(max(TABLE_BYTES, reserve // 4))
+    options.set_max_compaction_bytes(max(2 * TABLE_BYTES, reserve // 2))
     options.set_level_zero_slowdown_writes_trigger(32)
     options.set_level_zero_stop_writes_trigger(48)
-    options.set_max_bytes_for_level_base(128 * _MIB)
     options.set_level_compaction_dynamic_level_bytes(False)
     # The tables of the first levels are rewritten soon. Compressing them would only cost CPU time.
     plain, packed = DBCompressionType.none(), DBCompressionType.lz4()

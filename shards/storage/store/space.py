@@ -101,17 +101,21 @@ class DiskSpace:
     def check(self, previous: int) -> int:
         """Looks at the disk, and returns the :class:`Shortage`; ``previous`` is the last one. Call it several
         times a second."""
-        free, reserve = self._look(), self.reserve
-        if previous:
-            reserve += reserve // 4  # Otherwise the node would change its mind all the time.
+        free = self._look()
         if free < self.reserve // _SEVERE_DIVISOR:
             if self._release_in_time():
                 return self.check(previous)
             return Shortage.SEVERE
         self._short_since_s = None
-        if free < reserve:
+        if free < self.reserve or (previous and self.is_low):
             return Shortage.LOW
         return Shortage.NONE
+
+    @property
+    def is_low(self) -> bool:
+        """Whether too little was free, at the last check, to end a shortage. That takes more than the
+        reserve, or the node would change its mind all the time."""
+        return self.free < self.reserve + self.reserve // 4
 
     def _look(self) -> int:
         try:

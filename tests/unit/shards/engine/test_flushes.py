@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.shards.engine.flushes import Flushes
+from quorate.shards.engine.flushes import FULL_TAIL_BYTES, Flushes
 from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Disk, Shortage
 from quorate.shards.storage.store.log_times import LogTimes, MemoryNotes
 
 pytestmark = pytest.mark.interpreted
@@ -39,6 +40,7 @@ class Driver:
 
     def cut_log(self, batch: Any, settings: EngineSettings, connected: Any) -> None:
         assert settings.log_cut_interval_ms == SETTINGS.log_cut_interval_ms
+        self.tail_bytes = settings.log_tail_bytes
         self._cut.append(self._group)
 
 
@@ -63,6 +65,7 @@ class Stage:
         context: Any = SimpleNamespace(
             node=NodeId(node), groups=SimpleNamespace(all=self.drivers), connected_peers={}, settings=settings
         )
+        self.disk = context.disk = Disk()
         self.flushes = Flushes(context, awaited=lambda: self.awaited, writer=writer, now_ms=0)
         self.round(0)
         self.cut.clear()
@@ -181,6 +184,16 @@ def test_a_group_replaced_by_a_snapshot_has_nothing_to_write() -> None:
     stage.drivers[GroupId(0)].applying.is_dirty = False
     assert stage.round(300) == [1]
     assert stage.round(700) == []
+
+
+def test_a_full_disk_shortens_the_logs_of_idle_groups_too() -> None:
+    stage = Stage(1)
+    driver = stage.drivers[GroupId(0)]
+    driver.is_quiesced = True
+    stage.disk.shortage = Shortage.LOW
+    stage.round(500)
+    stage.round(1000)
+    assert (stage.cut, driver.tail_bytes) == ([0], FULL_TAIL_BYTES)
 
 
 def test_logs_are_cut_at_intervals_until_their_groups_rest() -> None:

@@ -206,7 +206,7 @@ async def test_no_thread_is_left(tmp_path: Path) -> None:
     before = set(threading.enumerate())
     async with quorate.embedded(tmp_path):
         new = {thread.name for thread in set(threading.enumerate()) - before}
-        assert new - {"quorate node"} == {"log syncer"}
+        assert new - {"quorate node"} == {"log syncer", "store reclaimer"}
     assert set(threading.enumerate()) <= before
 
 

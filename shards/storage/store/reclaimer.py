@@ -1,0 +1,121 @@
+"""The thread that has RocksDB compact where rows were removed. ``removals.py`` decides where.
+
+rocksdict releases the interpreter while it flushes or compacts, and the thread holds no lock meanwhile. So
+the engine never waits for this thread, even if the disk's syncs hang.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from typing import Final, Protocol
+
+from quorate.shards.storage.store.batch import LOG, STATE
+from quorate.shards.storage.store.removals import Removals, Span, TableFile
+from quorate.shards.storage.store.scan_timing import ScanTiming
+from quorate.shards.storage.store.space import DiskSpace
+
+CHECK_S: Final = 1.0
+_REST: Final = 20
+"""After compacting, the thread rests this many times as long."""
+_REST_S_MAX: Final = 120.0
+_URGENCY: Final = 8
+"""A full disk divides the rest by this."""
+
+
+class Compactor(Protocol):
+    """The database."""
+
+    def tables(self, family: int) -> Sequence[TableFile]:
+        """The family's tables: the same object until they change."""
+
+    def compact(self, family: int, span: Span) -> bool:
+        """Drops the removed rows of the span. Blocks. Returns False if that is not possible now."""
+
+    def cancel(self) -> None:
+        """Makes :meth:`compact` return, and ends all flushes and compactions for good."""
+
+
+class Reclaimer:
+    """Frees the space and the time that removed rows of the logs and the states take."""
+
+    def __init__(
+        self,
+        compactor: Compactor,
+        space: DiskSpace,
+        scans: ScanTiming,
+        now: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._compactor: Final = compactor
+        self._space: Final = space
+        self._scans: Final = scans
+        self._now: Final = now
+        self._lock: Final = threading.Lock()
+        """Guards ``_removals`` and ``_is_compacting``."""
+        self._removals: Final = {family: Removals(compactor.tables(family)) for family in (LOG, STATE)}
+        self._is_compacting = False
+        self._compacted_s: Final = dict.fromkeys(self._removals, now())
+        self._rest_s = 0.0
+        self._closed: Final = threading.Event()
+        self._thread: Final = threading.Thread(target=self._run, name="store reclaimer", daemon=True)
+
+    def start(self) -> None:
+        """Starts the thread."""
+        self._thread.start()
+
+    def removed(self, keys: list[bytes], ranges: Sequence[tuple[int, bytes, bytes]]) -> None:
+        """Notes what a written batch has removed: keys of the state, and ranges with their families."""
+        with self._lock:
+            self._removals[STATE].add_keys(keys)
+            for family, begin, end in ranges:
+                if family in self._removals:
+                    self._removals[family].add_range(begin, end)
+
+    def close(self) -> None:
+        """Ends the thread, and cancels its compaction."""
+        with self._lock:
+            self._closed.set()
+            is_compacting = self._is_compacting
+        if is_compacting:
+            self._compactor.cancel()
+        if self._thread.is_alive():
+            self._thread.join()
+
+    def step(self) -> None:
+        """Compacts a span of each family in which one is due. Blocks."""
+        began_s = self._now()
+        rest_s = self._rest_s / _URGENCY if self._space.is_low else self._rest_s
+        if began_s < max(self._compacted_s.values()) + rest_s:
+            return
+        for family, removals in self._removals.items():
+            span = self._begin(family)
+            if span is None:
+                continue
+            is_done = self._compactor.compact(family, span)
+            with self._lock:
+                self._is_compacting = False
+                if not is_done:
+                    removals.add(span)
+            if family == STATE:
+                self._scans.lost_s = 0.0
+            self._compacted_s[family] = ended_s = self._now()
+            self._rest_s = min(_REST * (ended_s - began_s), _REST_S_MAX)
+
+    def _begin(self, family: int) -> Span | None:
+        removals, tables = self._removals[family], self._compactor.tables(family)
+        with self._lock:
+            if self._closed.is_set():
+                return None
+            removals.divide(tables)
+            if self._space.is_low:
+                span = removals.take_urgent(self._space.free)
+            else:
+                lost_s = self._scans.lost_s if family == STATE else 0.0
+                span = removals.take_paid(self._now() - self._compacted_s[family], lost_s)
+            self._is_compacting = span is not None
+            return span
+
+    def _run(self) -> None:
+        while not self._closed.wait(CHECK_S):
+            self.step()

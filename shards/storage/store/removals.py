@@ -1,0 +1,148 @@
+"""Counts where a column family has removed rows, and decides which keys are worth a compaction.
+
+A removal only writes a tombstone. The row keeps its space, and scans step over both, until a compaction drops
+them. RocksDB compacts when much was written, never because much was removed.
+
+The first keys of the tables divide all keys into *cells*, and each cell counts its removed rows. A compaction
+takes the cell with the most, and its neighbours. It must be paid for, or a few removals would have the store
+rewrite its tables all day. Removed rows pay, and so do slow scans and the time since the last compaction.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from quorate.shards.storage.store.layout import KEYS_END
+
+TABLE_BYTES: Final = 16 << 20
+"""The size of the tables that a compaction writes."""
+ROWS_MIN: Final = 500
+"""Fewer removed rows are compacted only on a full disk. A scan steps over them in about 0.1 ms."""
+RANGE_ROWS: Final = 128
+"""A removed range counts as this many rows, besides the whole cells in it."""
+_NEIGHBOURS: Final = 8
+"""A compaction takes up to this many cells on each side, so that it lasts only seconds."""
+
+# The bytes that a compaction may rewrite for a removed row, for a second, and for a second that scans lost.
+_BYTES_A_ROW: Final = 1 << 10
+_BYTES_A_SECOND: Final = 128 << 10
+_BYTES_A_LOST_SECOND: Final = 256 << 20
+_CELL_ROWS: Final = 2 * TABLE_BYTES // _BYTES_A_ROW
+"""A cell that was removed as a whole pays for itself and for another one."""
+
+
+class TableFile(NamedTuple):
+    """One of RocksDB's tables."""
+
+    name: str
+    level: int
+    first: bytes
+    last: bytes
+    size: int
+    tombstones: int
+
+
+class Span(NamedTuple):
+    """The keys from ``begin`` to before ``end``, and about how many rows were removed there."""
+
+    begin: bytes
+    end: bytes
+    rows: float
+
+
+class Removals:
+    """The removed rows of one column family that no requested compaction has dropped yet."""
+
+    __slots__ = ("_bounds", "_rows", "_tables")
+
+    def __init__(self, tables: Sequence[TableFile]) -> None:
+        """Begins with the tombstones that an earlier process has left in ``tables``."""
+        self._tables: Sequence[TableFile] = ()
+        self._bounds: list[bytes] = [b"", KEYS_END]
+        self._rows: dict[int, float] = {}
+        """By cell. Cell ``n`` has the keys from bound ``n - 1`` to before bound ``n``."""
+        self.divide(tables)
+        for table in tables:
+            if table.tombstones:
+                self.add(Span(table.first, table.last + b"\0", float(table.tombstones)))
+
+    def divide(self, tables: Sequence[TableFile]) -> None:
+        """Moves the counts to the cells of the family's present tables."""
+        if tables is self._tables:
+            return
+        old, counted = self._bounds, self._rows
+        self._tables = tables
+        self._bounds = sorted({b"", KEYS_END, *[table.first for table in tables if table.level]})
+        self._rows = {}
+        for cell, rows in counted.items():
+            self.add(Span(old[cell - 1], old[cell], rows))
+
+    def add_keys(self, keys: list[bytes]) -> None:
+        """Counts removed rows. Sorts ``keys``."""
+        keys.sort()
+        done = 0
+        while done < len(keys):
+            cell = bisect_right(self._bounds, keys[done])
+            end = bisect_left(keys, self._bounds[cell], done)
+            self._count(cell, float(end - done))
+            done = end
+
+    def add_range(self, begin: bytes, end: bytes) -> None:
+        """Counts a removed range."""
+        whole = max(0, len(self._cells(begin, end)) - 2)
+        self.add(Span(begin, end, float(RANGE_ROWS + whole * _CELL_ROWS)))
+
+    def add(self, span: Span) -> None:
+        """Spreads the span's rows evenly over its cells."""
+        cells = self._cells(span.begin, span.end)
+        for cell in cells:
+            self._count(cell, span.rows / len(cells))
+
+    def take_paid(self, waited_s: float, lost_s: float) -> Span | None:
+        """Returns the span to compact, if it is paid for, and forgets its counts. ``waited_s`` have passed
+        since the last compaction, and scans have lost ``lost_s`` of them."""
+        span = self._densest()
+        if span is None or span.rows < ROWS_MIN:
+            return None
+        paid = span.rows * _BYTES_A_ROW + waited_s * _BYTES_A_SECOND + lost_s * _BYTES_A_LOST_SECOND
+        lower_bytes = sum([table.size for table in tables_in(span, self._tables) if table.level > 1])
+        return self._take(span) if paid >= self._upper_bytes() + lower_bytes else None
+
+    def take_urgent(self, free_bytes: int) -> Span | None:
+        """The same on a full disk, where any removal counts: a single row may be large. But a few rows do not
+        justify a compaction that may run out of space."""
+        span = self._densest()
+        if span is None or (span.rows < RANGE_ROWS and self._upper_bytes() > free_bytes):
+            return None
+        return self._take(span)
+
+    def _upper_bytes(self) -> int:
+        """The size of levels 0 and 1. Their tables overlap, so any compaction may rewrite them all."""
+        return sum([table.size for table in self._tables if table.level <= 1])
+
+    def _densest(self) -> Span | None:
+        counted = self._rows
+        if not counted:
+            return None
+        middle = max([(rows, cell) for cell, rows in counted.items()])[1]
+        near = [cell for cell in range(middle - _NEIGHBOURS, middle + _NEIGHBOURS + 1) if cell in counted]
+        return Span(self._bounds[near[0] - 1], self._bounds[near[-1]], sum([counted[cell] for cell in near]))
+
+    def _take(self, span: Span) -> Span:
+        for cell in self._cells(span.begin, span.end):
+            self._rows.pop(cell, None)
+        return span
+
+    def _cells(self, begin: bytes, end: bytes) -> list[int]:
+        bounds = self._bounds
+        return list(range(bisect_right(bounds, begin), bisect_left(bounds, min(end, KEYS_END)) + 1))
+
+    def _count(self, cell: int, rows: float) -> None:
+        self._rows[cell] = self._rows.get(cell, 0.0) + rows
+
+
+def tables_in(span: Span, tables: Sequence[TableFile]) -> list[TableFile]:
+    """The tables that may have keys of the span."""
+    return [table for table in tables if table.first < span.end and table.last >= span.begin]

@@ -1,0 +1,75 @@
+"""Estimates the time that scans lose on removed rows. rocksdict does not say how many an iterator skips."""
+
+from __future__ import annotations
+
+from time import perf_counter
+from typing import Final
+
+from quorate.shards.storage.store.cursors import DatabaseIterator
+
+SAMPLE: Final = 13
+"""One of this many scans is timed. It is a prime, so that scans which take turns are all sampled."""
+_SLOW_S: Final = 0.0002
+"""A longer step counts as lost. A step to an adjacent row takes about a microsecond."""
+
+
+class ScanTiming:
+    """Times a sample of a store's scans."""
+
+    __slots__ = ("_scans", "lost_s")
+
+    def __init__(self) -> None:
+        self._scans = 0
+        self.lost_s = 0.0
+        """The estimate for all scans. Its reader resets it."""
+
+    def sampled(self, iterator: DatabaseIterator) -> DatabaseIterator:
+        """The iterator for a new scan: ``iterator`` itself, or a wrapper that times it."""
+        self._scans += 1
+        return iterator if self._scans % SAMPLE else _Timed(iterator, self)
+
+    def stepped(self, began_s: float) -> None:
+        """Notes the end of a timed step."""
+        took_s = perf_counter() - began_s
+        if took_s > _SLOW_S:
+            self.lost_s += SAMPLE * took_s
+
+
+class _Timed:
+    __slots__ = ("_iterator", "_timing")
+
+    def __init__(self, iterator: DatabaseIterator, timing: ScanTiming) -> None:
+        self._iterator: Final = iterator
+        self._timing: Final = timing
+
+    def valid(self) -> bool:
+        return self._iterator.valid()
+
+    def status(self) -> None:
+        self._iterator.status()
+
+    def key(self) -> bytes | None:
+        return self._iterator.key()
+
+    def value(self) -> bytes:
+        return self._iterator.value()
+
+    def seek(self, key: bytes) -> None:
+        began_s = perf_counter()
+        self._iterator.seek(key)
+        self._timing.stepped(began_s)
+
+    def seek_for_prev(self, key: bytes) -> None:
+        began_s = perf_counter()
+        self._iterator.seek_for_prev(key)
+        self._timing.stepped(began_s)
+
+    def next(self) -> None:
+        began_s = perf_counter()
+        self._iterator.next()
+        self._timing.stepped(began_s)
+
+    def prev(self) -> None:
+        began_s = perf_counter()
+        self._iterator.prev()
+        self._timing.stepped(began_s)
