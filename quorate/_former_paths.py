@@ -68,6 +68,7 @@ def register_loaded(finished: str) -> None:
 
 
 PACKAGES: Final = {
+    "bench.ageing": "bench.load.ageing",
     "bench.budget": "bench.load.budget",
     "bench.cancellations": "bench.verify.cancellations",
     "bench.catchup": "bench.load.catchup",

@@ -1,0 +1,1 @@
+"""Latency, disk and memory of a node whose data is constantly replaced."""

@@ -1,0 +1,117 @@
+"""How the ageing benchmark writes, removes and reads each type. The live data stays the same size."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Final, NamedTuple
+
+from quorate.primitives.types.etcd.wire import EtcdPut
+from quorate.router.client.client import Client
+
+LIVE: Final = 100
+"""Elements that stay in a queue or a log."""
+_VALUE: Final = bytes(range(32))
+_STEPS: Final = 125
+"""Puts in one transaction of etcd."""
+
+
+class Use(NamedTuple):
+    """The load on one type."""
+
+    churn: Callable[[Client, range], Awaitable[None]]
+    """Writes an element for each of these new numbers, and removes as many."""
+    read: Callable[[Client], Awaitable[object]]
+    """Reads where the elements were removed."""
+    elements: int = 1000
+    """Numbers for each call of ``churn``."""
+
+
+async def fill(client: Client) -> None:
+    """Writes the live data. Keys come and go between ``a`` and ``z``."""
+    await client.sorted_map("sorted_map", partitions=1).put_many({"a": _VALUE, "z": _VALUE})
+    await client.sorted_set("sorted_set", partitions=1).add_all(["a", "z"])
+    await client.map("timers", partitions=1).put_many({"a": _VALUE, "z": _VALUE})
+    for key in "az":
+        await client.etcd().put(key, _VALUE)
+        await client.value(f"name-{key}").set(_VALUE)
+
+
+def _keys(numbers: range) -> list[str]:
+    return [f"k{number:010}" for number in numbers]
+
+
+async def _listed(items: AsyncIterator[object]) -> list[object]:
+    return [item async for item in items]
+
+
+async def _sorted_map(client: Client, numbers: range) -> None:
+    entries, keys = client.sorted_map("sorted_map"), _keys(numbers)
+    await entries.put_many(dict.fromkeys(keys, _VALUE))
+    await entries.remove_range(keys[0], "l")
+
+
+async def _sorted_set(client: Client, numbers: range) -> None:
+    elements, keys = client.sorted_set("sorted_set"), _keys(numbers)
+    await elements.add_all(keys)
+    await elements.discard_all(keys)
+
+
+async def _timers(client: Client, numbers: range) -> None:
+    await client.map("timers").put_many(dict.fromkeys(_keys(numbers), _VALUE), ttl=0.001)
+
+
+async def _queue(client: Client, numbers: range) -> None:
+    queue = client.queue("queue")
+    await queue.offer_many([_VALUE] * (len(numbers) - LIVE))
+    await queue.poll()
+    await queue.clear()
+    await queue.offer_many([_VALUE] * LIVE)
+
+
+async def _work_queue(client: Client, numbers: range) -> None:
+    queue = client.work_queue("work_queue")
+    left = len(await queue.submit_many([_VALUE] * len(numbers)))
+    while left:
+        left -= len(await queue.complete_many(await queue.take_many(min(left, 100))))
+
+
+async def _log(client: Client, numbers: range) -> None:
+    log = client.log("log")
+    await log.trim((await log.append_many([_VALUE] * len(numbers)))[-LIVE])
+
+
+async def _etcd(client: Client, numbers: range) -> None:
+    space, keys = client.etcd(), _keys(numbers)
+    for first in range(0, len(keys), _STEPS):
+        await space.transact([], [EtcdPut(key.encode(), _VALUE) for key in keys[first : first + _STEPS]])
+    await space.remove_range(keys[0], "l")
+    await space.compact((await space.history()).latest)
+
+
+async def _names(client: Client, numbers: range) -> None:
+    for key in _keys(numbers):
+        value = client.value(f"name-{key}")
+        await value.set(_VALUE)
+        await value.delete()
+
+
+async def _history(client: Client, numbers: range) -> None:
+    await client.map("history", partitions=1).put_many(dict(enumerate(numbers)))
+
+
+async def _watch(client: Client) -> None:
+    async with client.map("history").watch(0, initial=True) as events:
+        await anext(aiter(events))
+
+
+USES: Final = {
+    "timers": Use(_timers, lambda client: _listed(client.map("timers").keys())),
+    "sorted_map": Use(_sorted_map, lambda client: client.sorted_map("sorted_map").first()),
+    "sorted_set": Use(_sorted_set, lambda client: client.sorted_set("sorted_set").last()),
+    "queue": Use(_queue, lambda client: _listed(client.queue("queue").elements())),
+    "work_queue": Use(_work_queue, lambda client: _listed(client.work_queue("work_queue").tasks()), 500),
+    "log": Use(_log, lambda client: _listed(client.log("log").read())),
+    "etcd": Use(_etcd, lambda client: _listed(client.etcd().range()), 500),
+    "history": Use(_history, _watch),
+    "names": Use(_names, lambda client: _listed(client.primitives("name-")), 5),
+}
