@@ -42,6 +42,7 @@ from quorate.primitives.host.slots import DueTimer, Slots
 from quorate.primitives.host.tables import CacheBudget, Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.transactions import Transactions
+from quorate.primitives.host.unsent import UnsentMarks
 from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_LARGE_KEY_SPACES, LEVEL_OF_SUCCESSION
 from quorate.primitives.replicated.machine import Machine
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
@@ -69,6 +70,7 @@ from quorate.primitives.wire.records import (
     Register,
     SessionOp,
     Type,
+    Unsent,
     decode_entry,
     decode_record,
     encode_answer,
@@ -196,6 +198,10 @@ class Applier:
         self._execution: Final = Execution(
             self._context, self._tables, self.session_table, self._histories, self.comparing
         )
+        self.unsent: Final = UnsentMarks(
+            self._execution, self.session_table, self._instances, self._tables, slots
+        )
+        """The calls whose replies no client has got. Only entries may change them."""
         self._ending: Final = Ending(
             self.session_table,
             self._instances,
@@ -203,6 +209,7 @@ class Applier:
             rows_max=limits.rows_a_command_max,
             execution=self._execution,
             slots=slots,
+            unsent=self.unsent,
         )
         self._deleting: Final = Deleting(
             self._execution,
@@ -225,6 +232,7 @@ class Applier:
             slots,
             transactions=transactions,
             draining=self._draining,
+            unsent=self.unsent,
             answers_stored_max=limits.answers_stored_max,
         )
         self.deletions: Final = self._deleting.due
@@ -248,6 +256,7 @@ class Applier:
             Delete: self._deleting.delete,
             FinishDeletion: self._deleting.deleted,
             Close: self._close,
+            Unsent: self.unsent.apply,
             Compare: self.comparing.compare,
         }
 

@@ -55,6 +55,7 @@ from quorate.primitives.host.layout import ATTENDED
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.transactions import Transactions
+from quorate.primitives.host.unsent import UnsentMarks
 from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_MANY_WAITS, LEVEL_OF_TRANSACTIONS
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.limits import BATCH_ANSWER_BYTES_MAX, FORMER_ANSWERS_STORED_MAX
@@ -95,6 +96,7 @@ class Commands:
         "_original",
         "_sessions",
         "_transactions",
+        "_unsent",
     )
 
     def __init__(
@@ -106,10 +108,12 @@ class Commands:
         *,
         transactions: Transactions,
         draining: Draining,
+        unsent: UnsentMarks,
         answers_stored_max: int,
     ) -> None:
         self._transactions: Final = transactions
         self._draining: Final = draining
+        self._unsent: Final = unsent
         self._execution: Final = execution
         self._sessions: Final = sessions
         self._alive: Final = sessions.alive
@@ -311,11 +315,15 @@ class Commands:
         is_no_op = retry.type == Type.SESSION and retry.op == SessionOp.NOOP
         if stored is not None:
             answer, target = stored
-            if len(answer) == ANSWER_HEADER.size or target is None or may_fetch(retry, target):
+            if len(answer) == ANSWER_HEADER.size or target is None:
+                return answer
+            if may_fetch(retry, target):
+                self._unsent.remove(dedup, sequence)
                 return answer
             return answer[: ANSWER_HEADER.size] if is_no_op else self._refusal(Code.FORGOTTEN)
         awaited = dedup.pending.get(sequence)
         if awaited is not None and may_fetch(retry, awaited):
+            self._unsent.remove(dedup, sequence)
             return None
         return self._refusal(Code.OK if awaited is not None and is_no_op else Code.FORGOTTEN)
 
@@ -359,6 +367,7 @@ class Commands:
                 instance, dedup.session, sequence, withdraw, waiter, granted
             )
         if code < Code.SESSION_LOST:
+            self._unsent.remove(dedup, number)
             withdrawn = self._refusal(Code.WITHDRAWN)
             if granted is not None:
                 dedup.replace(number, withdrawn)  # A retry must not see the grant any more.

@@ -1,4 +1,4 @@
-"""Cleans up after ended sessions, in slices: passes on their locks, then removes their rows.
+"""Cleans up ended sessions in slices: passes on their locks and unsent grants, then removes their rows.
 
 A session's locks are released by the log entry that ends the session, because readers check whether the
 holder's session is alive. The rest may take any number of commands.
@@ -16,6 +16,7 @@ from quorate.primitives.host.layout import HostTable, after
 from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.unsent import UnsentMarks
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64
 
@@ -28,7 +29,7 @@ _ONE: Final = struct.pack(">I", 1)
 class Ending:
     """Cleans up after ended sessions."""
 
-    __slots__ = ("_execution", "_instances", "_rows_max", "_sessions", "_slots", "_tables")
+    __slots__ = ("_execution", "_instances", "_rows_max", "_sessions", "_slots", "_tables", "_unsent")
 
     def __init__(
         self,
@@ -39,7 +40,9 @@ class Ending:
         rows_max: int,
         execution: Execution,
         slots: Slots,
+        unsent: UnsentMarks,
     ) -> None:
+        self._unsent: Final = unsent
         self._slots: Final = slots
         self._sessions: Final = sessions
         self._instances: Final = instances
@@ -57,6 +60,8 @@ class Ending:
             if not dedup.is_loaded:
                 dedup.load_all()
             left = self._holdings(dedup.session, dedup.slot, left - STEP_ROWS)
+            if left > 0:
+                left = self._unsent.take_back(dedup, left)
             if left > 0:
                 left -= dedup.drop(left)
                 self._sessions.touch(dedup)

@@ -118,6 +118,8 @@ class HostTable:
     """By target: what ``comparing.py`` knows of a user's machine."""
     MARK: Final = 16
     """By target: a :class:`Mark`, from level 8 on."""
+    UNSENT: Final = 17
+    """By session number and sequence: a call whose reply no client has got, from level 13 on."""
 
 
 def timer_slot(row: bytes) -> int:

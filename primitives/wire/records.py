@@ -42,6 +42,7 @@ class Kind:
     BATCH: Final = 12
     MOVE: Final = 13
     COMPARE: Final = 14
+    UNSENT: Final = 15
     QUERY: Final = 16
 
 
@@ -148,6 +149,7 @@ FINISH_DELETION_RECORD: Final = struct.Struct(">BHQ")
 INTERNAL_HEADER: Final = struct.Struct(">BBBH")
 MOVE_HEADER: Final = struct.Struct(">BBQQQ")
 COMPARE_HEADER: Final = struct.Struct(">BHHQHQ")
+UNSENT_HEADER: Final = struct.Struct(">BHIQ")
 _SLOT: Final = struct.Struct(">HI")
 """A slot and its epoch."""
 _MOVE_PROGRESS: Final = struct.Struct(">BQQ")
@@ -269,6 +271,17 @@ class Close(NamedTuple):
     number: int
 
 
+class Unsent(NamedTuple):
+    """The leader marks calls of a session whose replies it has sent to no client, and has no connection for.
+    See ``host/unsent.py``. From level 13 on."""
+
+    slot: SlotId
+    epoch: int
+    number: int
+    """The session's number in the slot."""
+    sequences: list[int]
+
+
 FIXED_REVISIONS: Final = 1 << 15
 """Set in ``Fire.count`` by leaders of groups with machines of users. The record then uses ``count``
 revisions, however many timers fire, and fires those of such machines last. So a machine whose replicas arm
@@ -388,6 +401,7 @@ Record = (
     | Close
     | Move
     | Compare
+    | Unsent
 )
 
 
@@ -551,6 +565,12 @@ def encode_expire(record: Expire) -> bytes:
 def encode_close(record: Close) -> bytes:
     """Encodes the end of a session by an administrator."""
     return SESSION_RECORD.pack(Kind.CLOSE, record.session_id, record.number)
+
+
+def encode_unsent(record: Unsent) -> bytes:
+    """Encodes marks on calls whose replies no client has got."""
+    header = UNSENT_HEADER.pack(Kind.UNSENT, record.slot, record.epoch, record.number)
+    return header + b"".join([U64.pack(sequence) for sequence in record.sequences])
 
 
 def encode_fire(record: Fire) -> bytes:
@@ -769,6 +789,11 @@ def _decode_fire(data: bytes) -> Fire:
     return Fire(count, *U64.unpack(data[FIRE_RECORD.size :]))
 
 
+def _decode_unsent(data: bytes) -> Unsent:
+    _, slot, epoch, number = UNSENT_HEADER.unpack_from(data)
+    return Unsent(slot, epoch, number, [one[0] for one in U64.iter_unpack(data[UNSENT_HEADER.size :])])
+
+
 def _decode_open(data: bytes) -> Open:
     _, slot, pslot, prevision, partition, type_, asked = OPEN_HEADER.unpack_from(data)
     return Open(slot, PrimitiveId(pslot, prevision), partition, type_, asked, data[OPEN_HEADER.size :])
@@ -827,6 +852,7 @@ _DECODERS: Final[dict[int, Callable[[bytes], Record]]] = {
     Kind.FINISH_DELETION: _decode_finish_deletion,
     Kind.MOVE: _decode_move,
     Kind.COMPARE: _decode_compare,
+    Kind.UNSENT: _decode_unsent,
 }
 
 

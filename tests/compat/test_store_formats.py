@@ -20,6 +20,7 @@ from tests.compat import (
     state_of_level_10,
     state_of_level_11,
     state_of_level_12,
+    state_of_level_13,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -131,3 +132,15 @@ async def test_a_store_of_level_12_opens_with_the_effects_of_more_stored_answers
     with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_12.check(client)
+
+
+async def test_a_store_of_level_13_opens_and_returns_a_dead_takers_elements(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    unpack(FIXTURES / "store_level_13.tar.xz", tmp_path)
+    with trio.fail_after(GUARD_S):
+        async with quorate.embedded(tmp_path / "data") as client:
+            assert await client.queue("mail").size() == 0
+        monkeypatch.setattr(embedding, "EngineSettings", EngineSettings)  # Stored sessions end.
+        async with quorate.embedded(tmp_path / "data") as client:
+            await state_of_level_13.check(client)

@@ -24,6 +24,7 @@ from quorate.primitives.wire.records import (
     Open,
     Query,
     Register,
+    Unsent,
     decode_entry,
     decode_query,
     decode_record,
@@ -42,6 +43,7 @@ from quorate.primitives.wire.records import (
     encode_open,
     encode_query,
     encode_register,
+    encode_unsent,
     is_follower_read,
     level_of_entry,
 )
@@ -105,6 +107,7 @@ _ENCODERS: Final[dict[type, Any]] = {
     Delete: encode_delete,
     FinishDeletion: encode_finish_deletion,
     Compare: encode_compare,
+    Unsent: encode_unsent,
 }
 _ID: Final = PrimitiveId(SlotId(3), Revision(9))
 _RECORDS: Final = (
@@ -120,6 +123,7 @@ _RECORDS: Final = (
     encode_finish_deletion(FinishDeletion(SlotId(3), Revision(9))),
     encode_end_session(EndSession(b"s" * 16, 7)),
     encode_batch(_BATCH),
+    encode_unsent(Unsent(SlotId(3), 1, 7, [2, 5])),
     encode_compare(Compare(SlotId(3), _ID, 0, 5000, [("n1", b"d" * 8)])),
 )
 

@@ -19,6 +19,7 @@ from tests.mutations import (
     slot_moves,
     storing,
     transactions,
+    unsent,
 )
 from tests.mutations.registry import MUTATIONS, Mutation, Patch, planted
 
@@ -41,6 +42,7 @@ PARTS = (
     transactions,
     databases,
     nopaxos,
+    unsent,
 )
 """The modules that define the bugs."""
 

@@ -31,6 +31,12 @@ SAMPLE: Final[dict[str, dict[str, str | int]]] = {
     },
     "database-calm": {"copy-lacks-the-notes": 0},
     "database-deaths": {"copy-counts-from-its-beginning": 0},
+    "dead-takers": {
+        "unsent-only-in-memory": "test_each_element_is_delivered_once_or_left_after_any_changes",
+        "retry-keeps-the-mark": "test_an_element_that_a_retry_has_fetched_never_returns",
+        "mark-behind-a-retry": "test_no_mark_follows_a_retry_that_is_not_applied_yet",
+        "inherited-takes-unmarked": "test_a_new_leader_marks_the_takes_that_nobody_repeats",
+    },
     "leases-unit": {
         "expiry-before-the-lease-ends": "test_a_new_leader_restarts_all_leases",
         "lease-counted-from-the-answer": "test_a_late_confirmation_does_not_revive_a_lost_lease",

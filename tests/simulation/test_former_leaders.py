@@ -39,12 +39,15 @@ class Stage:
     """Three nodes with one data group, and two clients: one is cut off with the leader's node, the other from
     it."""
 
-    def __init__(self, number: int) -> None:
+    def __init__(self, number: int, **options: Any) -> None:
+        """``options`` are those of the cluster."""
         self._heap: Final = Heap()
         self._trace: Final = Trace(self._heap)
         self._seed: Final = Seed(number)
         self._listeners: Final[dict[NodeId, Listener]] = {}
-        self.cluster: Final = Cluster(self._heap, self._trace, self._seed, nodes=3, groups=1, replicas=3)
+        self.cluster: Final = Cluster(
+            self._heap, self._trace, self._seed, nodes=3, groups=1, replicas=3, **options
+        )
         self.cluster.started = self._started
         for node in self.cluster.nodes:
             self.cluster.restart(node)

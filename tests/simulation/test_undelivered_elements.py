@@ -3,12 +3,21 @@ returns, and otherwise to another one."""
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_UNDELIVERED
+from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Kind, decode_entry
 from quorate.raftgroup.types import EntryKind, Index
+from quorate.router.slots import slot_of_name
 from quorate.shards.replica.group.proposals import ENTRY_COMMANDS_MAX
-from tests.simulation.test_former_leaders import GROUP, TIMEOUT_MS, Stage
+from quorate.shards.replica.group.undelivered import WITHDRAWALS_MAX, takes_element
+from quorate.shards.replica.system.levels import Levels
+from quorate.shards.replica.system.records import begin_move_record, create_group_record
+from tests.helpers.chance import TIMES
+from tests.simulation.test_former_leaders import PATIENCE_MS, TIMEOUT_MS, Stage
 
 QUEUE = "jobs"
 SETTLED_MS = 300
@@ -18,17 +27,29 @@ SETTLED_MS = 300
 class Scene(Stage):
     """``inside`` takes, and ``outside`` offers."""
 
-    def __init__(self, *, is_forwarded=False):
-        super().__init__(0)
+    def __init__(self, *, seed=0, is_forwarded=False, **options):
+        super().__init__(seed, **options)
         if is_forwarded:
             self._cut_off(self.inside, [self.former])
         for client in (self.inside, self.outside):
             self.outcome(self.begin(client, client.queue(QUEUE).poll()))
 
     @property
+    def slot(self):
+        return slot_of_name(self.cluster.state.shard_map.salt, "", QUEUE)
+
+    @property
+    def group(self):
+        return self.cluster.state.shard_map.group(self.slot)
+
+    def leaders(self):
+        drivers = {number: node.engine.groups.get(self.group) for number, node in self.cluster.up.items()}
+        return sorted(number for number, driver in drivers.items() if driver is not None and driver.leads)
+
+    @property
     def driver(self):
         (leader,) = self.leaders()
-        return self.cluster.up[leader].engine.groups[GROUP]
+        return self.cluster.up[leader].engine.groups[self.group]
 
     def take(self, count=1, client=None):
         client = client or self.inside
@@ -51,6 +72,36 @@ class Scene(Stage):
         self.until(lambda: self.leaders() == [node] and self.driver.applied_inherited)
         self.run(SETTLED_MS)
 
+    def transfer(self):
+        self.change_leader(next(node for node in self.cluster.nodes if node not in self.leaders()))
+
+    def restart(self, *nodes):
+        for node in nodes:
+            self.cluster.crash(node)
+        for node in nodes:
+            self.cluster.restart(node)
+        self.until(self.cluster.has_formed)
+        self.until(lambda: len(self.leaders()) == 1 and self.driver.applied_inherited)
+        self._reached[self.outside.number].update(self._listeners)
+
+    def move(self):
+        """Moves the queue's slot to a new group."""
+        cluster, target = self.cluster, GroupId(self.cluster.state.next_group)
+        cluster.log(create_group_record(target, list(cluster.nodes)), 0)
+        self.until(lambda: target in cluster.state.placements)
+        cluster.log(begin_move_record(cluster.state.next_move, self.group, target, [self.slot]), 0)
+        self.until(lambda: self.group == target and not cluster.state.moves)
+
+    def crash_at_grant(self, element):
+        """Offers an element, and crashes the leader in the round that grants it."""
+        offer = self.begin(self.outside, self.outside.queue(QUEUE).offer(element))
+        self.until(lambda: self.driver.applying.undelivered.grants)
+        self.restart(*self.leaders())
+        self.outcome(offer)
+
+    def size(self):
+        return self.outcome(self.begin(self.outside, self.outside.queue(QUEUE).size()))
+
     def left(self):
         """The elements in the queue, after the sessions of absent clients have expired."""
 
@@ -68,6 +119,129 @@ def test_elements_return_in_order_if_their_taker_never_comes_back(is_forwarded):
     scene.lock_out()
     scene.offer("a", "b")
     assert scene.left() == ["a", "b"]
+
+
+CHANGES = {
+    "transfer": Scene.transfer,
+    "crash": lambda scene: scene.restart(*scene.leaders()),
+    "all crash": lambda scene: scene.restart(*scene.cluster.nodes),
+    "move": Scene.move,
+}
+each_change = pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
+
+
+@each_change
+@pytest.mark.parametrize("ordering", ["raft", "nopaxos"])
+def test_a_dead_takers_elements_outlast_their_leader(change, ordering):
+    scene = Scene(ordering=ordering)
+    scene.take(3)
+    scene.inside.die()
+    scene.run(SETTLED_MS)
+    scene.offer("a", "b")
+    change(scene)
+    assert scene.left() == ["a", "b"]
+
+
+@each_change
+def test_a_new_leader_marks_the_takes_that_nobody_repeats(change):
+    scene = Scene()
+    scene.take()
+    scene.inside.pause(PATIENCE_MS)  # Its connection stays, so the first leader marks nothing.
+    change(scene)
+    scene.run(SETTLED_MS)
+    scene.crash_at_grant("a")
+    assert scene.left() == ["a"]
+
+
+def test_a_take_is_marked_when_its_connection_ends():
+    scene = Scene()
+    scene.take()
+    scene.lock_out()
+    scene.crash_at_grant("a")
+    assert scene.left() == ["a"]
+
+
+def test_a_leader_that_has_the_marks_from_a_snapshot_returns_the_elements():
+    scene = Scene()
+    late = scene.rest[0]
+    scene.cluster.crash(late)
+    scene.take(2)
+    scene.lock_out()
+    scene.offer("a", "b")
+    granted = scene.driver.applying.applied
+    while scene.driver.log.first_index() <= granted:
+        scene.outcome(scene.begin(scene.outside, scene.outside.counter("filler").add(1)))
+    scene.cluster.restart(late)
+    scene.until(lambda: scene.cluster.installed)
+    scene.run(SETTLED_MS)
+    scene.change_leader(late)
+    assert scene.size() == 0
+    assert scene.left() == ["a", "b"]
+
+
+@pytest.mark.parametrize("seed", range(3 * TIMES))
+def test_each_element_is_delivered_once_or_left_after_any_changes(seed):
+    random = Random(seed)
+    scene = Scene(seed=seed, is_forwarded=random.random() < 0.5, ordering=random.choice(["raft", "nopaxos"]))
+    tasks, elements = scene.take(random.randint(1, 5)), list(range(random.randint(1, 5)))
+    scene.lock_out()
+    for element in elements:
+        scene.offer(element)
+        random.choice(list(CHANGES.values()))(scene)
+    if random.random() < 0.5:
+        scene.let_in()
+        scene.run(TIMEOUT_MS)
+    taken = [task.result for task in tasks if task.is_done and task.error is None]
+    scene.inside.die()
+    assert sorted(taken + scene.left()) == elements
+
+
+@each_change
+@pytest.mark.parametrize("is_waiting", [False, True], ids=["granted while away", "granted later"])
+def test_an_element_that_a_retry_has_fetched_never_returns(change, is_waiting):
+    scene = Scene()
+    (task,) = scene.take()
+    scene.lock_out()
+    if not is_waiting:
+        scene.offer("a")
+    change(scene)
+    scene.let_in()
+    if is_waiting:
+        scene.outcome(scene.begin(scene.inside, scene.inside.queue(QUEUE).poll()))
+        scene.offer("a")
+    assert scene.outcome(task) == "a"
+    scene.inside.die()
+    assert scene.left() == []
+
+
+def test_no_mark_follows_a_retry_that_is_not_applied_yet():
+    scene = Scene()
+    (task,) = scene.take()
+    for node in scene.rest:
+        scene.cluster.set_frozen(node, True)
+    scene.inside.disconnect()
+    applying = scene.driver.applying
+    scene.until(lambda: any(takes_element(record) for record, _ in applying.waiters.unapplied()))
+    applying.undelivered.check(applying.applier.session_table.alive)
+    scene.run(100)
+    for node in scene.rest:
+        scene.cluster.set_frozen(node, False)
+    scene.offer("a")
+    assert scene.outcome(task) == "a"
+    scene.inside.die()
+    assert scene.left() == []
+
+
+def test_any_number_of_elements_returns():
+    scene, elements = Scene(), list(range(WITHDRAWALS_MAX + 100))
+    scene.take(len(elements))
+    scene.run(SETTLED_MS)
+    scene.inside.die()
+    scene.run(SETTLED_MS)
+    for at in range(0, len(elements), 100):
+        scene.offer(*elements[at : at + 100])
+    assert scene.size() == 0
+    assert scene.left() == elements
 
 
 def test_an_element_returns_if_the_takers_node_has_crashed():
@@ -149,9 +323,9 @@ def test_an_element_returns_if_the_connection_ends_before_the_take_is_applied(is
     assert scene.left() == ["a"]
 
 
-def test_the_withdrawals_of_a_session_share_an_entry_with_its_end():
+def test_without_marks_the_withdrawals_of_a_session_share_an_entry_with_its_end():
     """Otherwise the session could outlive them, and its client would take their answers for its own."""
-    scene, count = Scene(), 2 * ENTRY_COMMANDS_MAX
+    scene, count = Scene(release=Levels(LEVEL_MIN, LEVEL_OF_UNDELIVERED - 1)), 2 * ENTRY_COMMANDS_MAX
     scene.take(count)
     scene.lock_out()
     scene.offer("a")

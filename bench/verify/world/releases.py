@@ -23,6 +23,7 @@ from quorate.primitives.levels import (
     LEVEL_OF_MACHINES,
     LEVEL_OF_SUCCESSION,
     LEVEL_OF_TRACES,
+    LEVEL_OF_UNDELIVERED,
     LEVEL_OF_WITHDRAWALS,
 )
 from quorate.primitives.wire.codec import unpack
@@ -51,6 +52,7 @@ from quorate.shards.replica.system.records import SYSTEM_ID, SystemOp
 _RECORDS: Final = dict.fromkeys(range(Kind.COMMAND, Kind.MOVE), LEVEL_MIN) | {
     Kind.MOVE: LEVEL_OF_CHANGES,
     Kind.COMPARE: LEVEL_OF_MACHINES,
+    Kind.UNSENT: LEVEL_OF_UNDELIVERED,
 }
 _SYSTEM_OPERATIONS: Final = {
     SystemOp.FOUND: LEVEL_MIN,
@@ -70,6 +72,7 @@ _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
         **dict.fromkeys(range(HostTable.META, HostTable.HISTORY + 1), LEVEL_MIN),
         **dict.fromkeys(range(HostTable.FROZEN, HostTable.CLAIMED + 1), LEVEL_OF_CHANGES),
         HostTable.DIGEST: LEVEL_OF_MACHINES,
+        HostTable.UNSENT: LEVEL_OF_UNDELIVERED,
     },
     SYSTEM_ID: {
         **dict.fromkeys(range(machine.CLUSTER, machine.SLOT_TABLE + 1), LEVEL_MIN),

@@ -117,6 +117,7 @@ class AccessControl:
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
+        self._touch: Final = context.groups.touch
         self._connected: Final = context.connected_peers
         self._outbox: Final = context.outbox
         self._withdraw_forwarded: Final = context.forwarding.withdraw
@@ -214,6 +215,8 @@ class AccessControl:
             withdrawn, outbox = self._withdrawn, self._outbox
             for driver in self._groups.values():  # One may quiesce while requests wait for its slots.
                 driver.intake.withdraw(withdrawn, lost, outbox)
+                if driver.applying.undelivered.unchecked:
+                    self._touch(driver)
             withdrawn.clear()
 
     def tick(self) -> None:

@@ -268,6 +268,7 @@ class Applying:
             elif entry.term == led_term:
                 # An empty entry of this term: all sessions of previous leaders are applied by now.
                 self._leases.confirmed(now_ms, self.applier.sessions)
+                self.undelivered.check(self.applier.session_table.alive)
             self.applied = entry.index
         if self.opened is not None and self.opened.arrived:
             self._start_leases(now_ms, led_term)
@@ -299,6 +300,7 @@ class Applying:
             for number, _, timeout_ms in self.applier.arrived:
                 self._leases.registered(now_ms, number, timeout_ms)
             arrived = {session.number for session in self.applier.arrived}
+            self.undelivered.check(sorted(arrived))
             for number in self.applier.session_table.closing():
                 if number in arrived:
                     self._leases.closing(now_ms, number)
@@ -347,6 +349,9 @@ class Applying:
             self._resolve(applied, outbox, is_own=proposed is not None)
         if undelivered.grants and proposed is not None:  # Last: a retry may share the entry with its grant.
             undelivered.answered(self.applier, proposed.records, origins)
+        if undelivered.postponed:
+            undelivered.check(undelivered.postponed)
+            undelivered.postponed.clear()
         if self.applier.closed:
             self._close(now_ms)
         if applied.events:

@@ -264,6 +264,8 @@ class GroupDriver:
             holds_requests = bool(self.intake.held.slots)
             self._uptime.check(now_ms, self.applying.applied, self._written, holds_requests=holds_requests)
             if not stalled:
+                if self.applying.undelivered.unchecked and self.applied_inherited:
+                    self.intake.check_sessions(self._levels.of_entries)
                 self._propose_expiries(now_ms)
             if self.intake.has_expected_values and not stalled and self.applied_inherited:
                 self.intake.use_stored_values()
@@ -389,7 +391,7 @@ class GroupDriver:
             else:  # It has ended in another way, so no later entry would forget its lease.
                 self.leases.ended(number)
         if expired:
-            self.intake.expire(expired)
+            self.intake.expire(expired, self._levels.of_entries)
 
     # --- Leadership ---------------------------------------------------------------------------------
 
@@ -466,6 +468,8 @@ class GroupDriver:
             return True
         if self.replica.role == Role.CANDIDATE and self.replica.has_ready:
             return True  # A transfer's election has begun with the last applied entry, and needs its votes.
+        if self.applying.undelivered.unchecked and self.applied_inherited:
+            return True
         if self.reads.linearizable.freshness_checks:
             return True
         if self.intake.proposals.is_holding and self.replica.uncommitted_bytes < UNCOMMITTED_LARGE_BYTES:

@@ -11,6 +11,7 @@ from typing import Final
 
 from quorate.primitives.errors import Code, with_hint
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.levels import LEVEL_OF_UNDELIVERED
 from quorate.primitives.wire.ids import CATALOG_ID, SLOTS, GroupId, NodeId, Revision, SlotId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import (
@@ -34,6 +35,7 @@ from quorate.primitives.wire.records import (
     encode_command,
     encode_expire,
     encode_open,
+    encode_unsent,
     is_follower_read,
 )
 from quorate.shards.replica.group.admission import (
@@ -52,10 +54,12 @@ from quorate.shards.replica.group.leadership import Leadership
 from quorate.shards.replica.group.opening import PartitionLookup
 from quorate.shards.replica.group.proposals import Proposals, session_of
 from quorate.shards.replica.group.reads import Reads
-from quorate.shards.replica.group.undelivered import takes_element
+from quorate.shards.replica.group.undelivered import calls_in, takes_element
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin
 from quorate.shards.replica.messages.outbox import Outbox
 
+CHECKED_TABLES: Final = 256
+"""About so many deduplication tables are checked for unsent replies in a round. Each may need a read."""
 _ONE_BY_ONE: Final = "the batch is refused, but a command of it was applied: send them one by one"
 
 
@@ -270,7 +274,9 @@ class Intake:
             self.proposals.withdraw(has_ended)
         if self.openings.parked or self.held.slots:
             applying.lose([*self.openings.drop(has_ended), *self.held.drop(has_ended)], outbox)
-        applying.lose(applying.waiters.drop_takes(routes, nodes), outbox)
+        for number, origin in applying.waiters.drop_takes(routes, nodes):
+            applying.undelivered.unchecked[number] = None
+            applying.lose([origin], outbox)
         for record, origin in self._unapplied():
             if takes_element(record) and has_ended(origin):
                 applying.undelivered.cut_off.add(origin)
@@ -284,15 +290,39 @@ class Intake:
         """Whether this leader has taken a record from that part of a node, and not applied it."""
         return any(origin.connection == part for _, origin in self._unapplied())
 
-    def expire(self, numbers: Sequence[int]) -> None:
-        """Queues the end of live sessions. Before each, it returns the elements that its client never got."""
+    def check_sessions(self, level: int) -> None:
+        """Queues the marks that some unchecked sessions lack; see ``undelivered.py``. ``level`` is that of
+        new entries. The leader must have applied all entries that it inherited."""
+        unchecked, alive = self._applying.undelivered.unchecked, self._applier.session_table.alive
+        numbers: list[int] = []
+        tables = 0
+        while unchecked and tables < CHECKED_TABLES:
+            number, _ = unchecked.popitem()
+            if number in alive and level >= LEVEL_OF_UNDELIVERED:
+                numbers.append(number)
+                tables += 1 + len(alive[number].dedups)
+        self._mark(numbers)
+
+    def _mark(self, numbers: Sequence[int]) -> None:
+        applying, applier = self._applying, self._applier
+        unapplied = calls_in([record for record, _ in self._unapplied()])
+        for number in numbers:
+            session, heard = applier.session_table.alive[number], applying.waiters.heard(number)
+            for unsent in applying.undelivered.marks(applier, session, heard, unapplied):
+                self.proposals.add(encode_unsent(unsent), unsent, NO_REPLY)
+
+    def expire(self, numbers: Sequence[int], level: int) -> None:
+        """Queues the end of live sessions, and the return of the elements that their clients never got."""
         applying, applier = self._applying, self._applier
         # Entries that are not applied yet may deliver such an element, or use the session's next sequence.
         is_known = self._leadership.has_inherited(applying.applied)
+        has_marks = level >= LEVEL_OF_UNDELIVERED
+        if is_known and has_marks:
+            self._mark(numbers)
         busy = {session_of(record) for record, _ in self._unapplied()}
         for number in numbers:
             session_id = applier.session_table.alive[number].id
-            if is_known and session_id not in busy:
+            if is_known and not has_marks and session_id not in busy:
                 heard = applying.waiters.heard(number)
                 for command in applying.undelivered.withdrawals(applier, number, heard):
                     self.proposals.add(encode_command(command), command, NO_REPLY)

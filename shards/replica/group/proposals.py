@@ -126,17 +126,19 @@ class Waiters:
                 if not takes:
                     del self._takes[route]
 
-    def drop_takes(self, routes: Iterable[tuple[int, int]], nodes: Collection[int]) -> list[Origin]:
-        """Returns and forgets the requests for TAKEs that came by these routes, or from these nodes. The
-        commands go on waiting."""
-        found: list[Origin] = []
+    def drop_takes(
+        self, routes: Iterable[tuple[int, int]], nodes: Collection[int]
+    ) -> list[tuple[int, Origin]]:
+        """Returns and forgets the requests for TAKEs that came by these routes, or from these nodes, each
+        after its session's number. The commands go on waiting."""
+        found: list[tuple[int, Origin]] = []
         if self._takes:
             of_nodes = [route for route in self._takes if route[0] in nodes] if nodes else []
             for route in [*routes, *of_nodes]:
                 for number, slot, sequence in self._takes.pop(route, {}):
                     waiting = self._deferred[number]
                     origins = waiting[slot, sequence]
-                    found += [origin for origin in origins if origin[:2] == route]
+                    found += [(number, origin) for origin in origins if origin[:2] == route]
                     waiting[slot, sequence] = tuple([origin for origin in origins if origin[:2] != route])
         return found
 

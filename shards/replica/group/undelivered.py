@@ -5,14 +5,19 @@ token or through another node, and send the command again. But the client may al
 good. The queue then removes an element for it, and the session's end drops the answer with the element. Other
 types need no help, since the end of a session returns its tasks, messages, locks and permits.
 
-The log cannot tell whether a client got an answer, but the leader that logged the grant can: only it sends
-that answer. So it notes the elements that it had no connection for, until a retry fetches them. When the
-session expires, the leader logs the WITHDRAW that the client would have sent, which every release applies
-alike. A new leader has no notes on earlier grants. Those elements are lost, and never delivered twice.
+The log cannot tell whether a client got an answer, but the leader that logs the grant can: only it sends that
+answer. So the leader logs a *mark* on each TAKE that waits without a connection, and on each element that it
+had no connection for. A retry removes the mark, and the session's end returns the elements that still have
+one (``primitives/host/unsent.py``). The leader checks a session when its connection ends, after an election,
+and when it arrives with a slot. So the mark usually precedes the grant, and a connected client needs none.
 
-The trap is that a WITHDRAW uses the session's next sequence. If the session lived on, the client's own
-command with that sequence would get the WITHDRAW's answer, and have no effect. So the withdrawals share an
-entry with the EXPIRE (see ``Proposals.enter``).
+The trap is a retry that is proposed and not applied. It would deliver the element, and a mark behind it in
+the log would return that element, too. So such a call is checked again after the next entry.
+
+Below level 13 there are no marks, and a leader change loses the elements. The leader keeps its notes until
+the session expires, and then logs the WITHDRAW that the client would have sent. That uses the session's next
+sequence. If the session lived on, the client's own command with that sequence would get the WITHDRAW's
+answer, and have no effect. So the withdrawals share an entry with the EXPIRE (see ``Proposals.enter``).
 """
 
 from __future__ import annotations
@@ -33,6 +38,7 @@ from quorate.primitives.wire.records import (
     Record,
     SessionOp,
     Type,
+    Unsent,
     decode_answer,
     encode_answer,
 )
@@ -41,6 +47,7 @@ from quorate.shards.replica.messages.outbox import Outbox
 
 WITHDRAWALS_MAX: Final = 1000
 """For one session. They share an entry, so the node does nothing else while it applies them."""
+MARKS_A_RECORD: Final = 64
 _LOST: Final = encode_answer(Code.LOST, 0)
 
 
@@ -53,16 +60,35 @@ def takes_element(record: Record) -> bool:
     return record.type == QueueMachine.TYPE and record.op in (Op.POLL, Op.TAKE)
 
 
+def calls_in(records: Iterable[Record]) -> set[tuple[bytes, int, int]]:
+    """The session id, the slot and the sequence of each command in these records."""
+    calls: set[tuple[bytes, int, int]] = set()
+    for record in records:
+        if isinstance(record, (Command, CommandBatch)):
+            for at in range(len(record.bodies) if isinstance(record, CommandBatch) else 1):
+                calls.add((record.session_id, record.slot, record.sequence + at))
+    return calls
+
+
 class Undelivered:
     """The elements that this leader has granted and sent to no client."""
 
-    __slots__ = ("cut_off", "grants")
+    __slots__ = ("cut_off", "grants", "postponed", "unchecked")
 
     def __init__(self) -> None:
         self.cut_off: Final[set[Origin]] = set()
         """Requests for an element that are not applied yet, and whose connections have ended."""
         self.grants: Final[dict[bytes, dict[tuple[int, int], tuple[int, int]]]] = {}
         """By session id, then by slot and sequence: the session's number, and the slot's epoch."""
+        self.unchecked: Final[dict[int, None]] = {}
+        """The numbers of sessions that may have calls to mark."""
+        self.postponed: Final[list[int]] = []
+        """Those that must be checked again after the next entry."""
+
+    def check(self, numbers: Iterable[int]) -> None:
+        """Has the leader look for calls to mark in these sessions."""
+        for number in numbers:
+            self.unchecked[number] = None
 
     def divert(
         self,
@@ -81,9 +107,10 @@ class Undelivered:
             self.cut_off.remove(origin)
             origins.append(NO_REPLY)
             outbox.answer(origin, _LOST)
+            number = applier.session_table.registration(record)
+            self.unchecked[number] = None
             # An older answer is that of an earlier copy, which may have reached the client.
             if answer is not None and answer[0] == Code.OK and decode_answer(answer).revision > before:
-                number = applier.session_table.registration(record)
                 self.note(applier, number, record.slot, record.sequence)
         return origins
 
@@ -93,6 +120,8 @@ class Undelivered:
         epoch = applier.slots.epochs.get(slot)
         if session is not None and epoch is not None and _granted(applier, session, slot, sequence):
             self.grants.setdefault(session.id, {})[slot, sequence] = number, epoch
+            if not applier.unsent.has(session.dedups[slot], sequence):
+                self.unchecked[number] = None
 
     def forget(self, session_id: bytes, slot: int, sequence: int) -> None:
         """Forgets the element in the answer of a command, if it is noted."""
@@ -127,31 +156,48 @@ class Undelivered:
         """Forgets everything when the leadership is lost, since the next leader may answer retries."""
         self.cut_off.clear()
         self.grants.clear()
+        self.unchecked.clear()
+        self.postponed.clear()
+
+    def marks(
+        self,
+        applier: Applier,
+        session: Session,
+        heard: set[tuple[int, int]],
+        unapplied: set[tuple[bytes, int, int]],
+    ) -> list[Unsent]:
+        """Returns the records for the marks that a session lacks. ``heard`` has the slots and sequences of
+        its waiting commands that have a connection, and ``unapplied`` is from :func:`calls_in`."""
+        records: list[Unsent] = []
+        for slot, dedup in session.dedups.items():
+            epoch = applier.slots.epochs.get(slot)
+            if epoch is None:
+                continue
+            if not dedup.is_loaded:
+                dedup.load_all()
+            sequences: list[int] = []
+            for sequence, _ in self._unheard(applier, session, slot, heard):
+                if (session.id, slot, sequence) in unapplied:
+                    self.postponed.append(session.number)
+                elif not applier.unsent.has(dedup, sequence):
+                    sequences.append(sequence)
+            for at in range(0, len(sequences), MARKS_A_RECORD):
+                records.append(
+                    Unsent(SlotId(slot), epoch, dedup.session, sequences[at : at + MARKS_A_RECORD])
+                )
+        return records
 
     def withdrawals(self, applier: Applier, number: int, heard: set[tuple[int, int]]) -> list[Command]:
-        """Returns the commands that must precede a session's EXPIRE. ``heard`` has the slots and sequences of
-        its waiting commands that have a connection. No record of the session may be on its way to be applied.
-
-        Waits go first, and from the end of the line. Otherwise they would get the elements that return."""
+        """Returns the commands that must precede a session's EXPIRE below level 13. ``heard`` is as for
+        :meth:`marks`. No record of the session may be on its way to be applied."""
         session = applier.session_table.alive[number]
-        grants = self.grants.get(session.id, {})
         commands: list[Command] = []
         for slot, dedup in session.dedups.items():
             known_as = _known_as(applier, session, slot)
             if not known_as:
                 continue
             epoch = applier.slots.epochs[slot]
-            calls = [
-                (sequence, dedup.pending[sequence])
-                for sequence in sorted(dedup.pending, reverse=True)
-                if (slot, sequence) not in heard and _is_queue(applier, dedup.pending[sequence])
-            ]
-            for (place, sequence), noted in sorted(grants.items()):
-                # If the slot was away meanwhile, another group may have answered a retry.
-                if place == slot and noted == (number, epoch):
-                    target = _granted(applier, session, slot, sequence)
-                    if target is not None:
-                        calls.append((sequence, target))
+            calls = self._unheard(applier, session, slot, heard)
             for at, (sequence, (_, primitive, partition)) in enumerate(calls):
                 if len(commands) == WITHDRAWALS_MAX:
                     return commands
@@ -173,6 +219,26 @@ class Undelivered:
                     )
                 )
         return commands
+
+    def _unheard(
+        self, applier: Applier, session: Session, slot: int, heard: set[tuple[int, int]]
+    ) -> list[tuple[int, Target]]:
+        """The sequence and the queue of each call in a slot that waits without a connection, or whose element
+        went nowhere. Waits come first, from the end of the line: withdrawn later, they would get the elements
+        that return."""
+        pending = session.dedups[slot].pending
+        calls = [
+            (sequence, pending[sequence])
+            for sequence in sorted(pending, reverse=True)
+            if (slot, sequence) not in heard and _is_queue(applier, pending[sequence])
+        ]
+        for (place, sequence), noted in sorted(self.grants.get(session.id, {}).items()):
+            # If the slot was away meanwhile, another group may have answered a retry.
+            if place == slot and noted == (session.number, applier.slots.epochs[slot]):
+                target = _granted(applier, session, slot, sequence)
+                if target is not None:
+                    calls.append((sequence, target))
+        return calls
 
 
 def _is_queue(applier: Applier, target: Target) -> bool:

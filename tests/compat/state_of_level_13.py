@@ -1,0 +1,63 @@
+"""Fills the directory of a node with what level 13 added, and dies:
+
+    python -P tests/compat/state_of_level_13.py DIRECTORY
+
+A dead client's session has marked calls: two with elements of a queue, and one that still waits.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from unittest.mock import patch
+
+import trio
+import trio.testing
+
+import quorate
+from quorate.shards.node.embedded import embedding
+from quorate.shards.replica.interfaces.settings import EngineSettings
+
+ELEMENTS = ["first", "second"]
+
+
+async def wait_and_die(directory: str) -> None:
+    """Leaves a session with waiting calls."""
+    async with (
+        quorate.embedded(directory, groups=1, session_timeout=3600) as client,
+        trio.open_nursery() as nursery,
+    ):
+        mail = client.queue("mail")
+        await mail.offer("creates it")
+        await mail.take()
+        for _ in range(len(ELEMENTS) + 1):
+            nursery.start_soon(mail.take)
+        await trio.testing.wait_all_tasks_blocked()
+        await mail.poll()  # It is applied after them.
+        os.kill(os.getpid(), signal.SIGKILL)
+
+
+async def offer_and_die(directory: str) -> None:
+    """Offers elements to that session, which lives on as on a node with a network."""
+    with patch.object(embedding, "EngineSettings", lambda has_all_clients: EngineSettings()):
+        async with quorate.embedded(directory, groups=1) as client:
+            await client.queue("mail").offer_many(ELEMENTS)
+            assert await client.queue("mail").poll() is None
+            os.kill(os.getpid(), signal.SIGKILL)
+
+
+async def check(client: quorate.Client) -> None:
+    """Checks that the elements return when the session ends."""
+    mail = client.queue("mail")
+    assert [await mail.take() for _ in ELEMENTS] == ELEMENTS
+    assert await mail.poll() is None
+
+
+if __name__ == "__main__":
+    if sys.argv[2:] == ["wait"]:
+        trio.run(wait_and_die, sys.argv[1])
+    else:
+        subprocess.run([sys.executable, "-P", __file__, sys.argv[1], "wait"], check=False)
+        trio.run(offer_and_die, sys.argv[1])

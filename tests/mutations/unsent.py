@@ -1,0 +1,59 @@
+"""Planted bugs in the marks on replies that no client has got."""
+
+from __future__ import annotations
+
+from quorate.primitives.host.commands import Commands
+from quorate.primitives.host.deduplication import DeduplicationTable
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.records import Command, CommandBatch, Unsent
+from quorate.shards.replica.group import intake
+from quorate.shards.replica.group.undelivered import Undelivered
+from tests.mutations.registry import Patch, mutation
+
+RULE = "an element is delivered once, or returns to its queue"
+SUITES = ("dead-takers", "queue")
+
+
+@mutation(
+    "unsent-only-in-memory",
+    "Only the leader's memory knows which elements reached no client.",
+    rule=RULE,
+    suites=SUITES,
+)
+def _unsent_only_in_memory(patch: Patch) -> None:
+    patch.setattr(intake, "LEVEL_OF_UNDELIVERED", LEVEL + 1)
+
+
+@mutation(
+    "retry-keeps-the-mark", "An element that a retry has fetched stays marked.", rule=RULE, suites=SUITES
+)
+def _retry_keeps_the_mark(patch: Patch) -> None:
+    not_next = Commands._not_next
+
+    def keeping(
+        self: Commands, dedup: DeduplicationTable, sequence: int, retry: Command | CommandBatch
+    ) -> bytes | None:
+        was_marked = self._unsent.has(dedup, sequence)
+        answer = not_next(self, dedup, sequence, retry)
+        if was_marked:
+            self._unsent.apply(Unsent(retry.slot, retry.epoch, dedup.session, [sequence]))
+        return answer
+
+    patch.setattr(Commands, "_not_next", keeping)
+
+
+@mutation(
+    "mark-behind-a-retry", "A leader marks a call whose retry it has proposed.", rule=RULE, suites=SUITES
+)
+def _mark_behind_a_retry(patch: Patch) -> None:
+    patch.setattr(intake, "calls_in", lambda records: set())
+
+
+@mutation(
+    "inherited-takes-unmarked",
+    "A leader does not check the sessions that it inherits for calls to mark.",
+    rule=RULE,
+    suites=SUITES,
+)
+def _inherited_takes_unmarked(patch: Patch) -> None:
+    patch.setattr(Undelivered, "check", lambda self, numbers: None)
