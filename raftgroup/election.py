@@ -9,7 +9,15 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.raftgroup.leading import become_leader, quorum_heard, send_heartbeats
-from quorate.raftgroup.ordering import FAILURES_MAX, QUICK_TICKS, hears_leader, random_timeout
+from quorate.raftgroup.ordering import (
+    FAILURES_MAX,
+    QUICK_PREVOTES,
+    QUICK_TICKS,
+    UNHEARD,
+    has_timed_out,
+    hears_leader,
+    random_timeout,
+)
 from quorate.raftgroup.quiescence import may_follower_quiesce, member_woke
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.state import State, become_follower, enter_term
@@ -39,7 +47,9 @@ def tick_leader(s: State, number: int | None) -> None:
                 become_follower(s, s.term, NOBODY)
                 return
     s.elapsed += 1
-    if s.elapsed > config.election_ticks or (checks and s.elapsed == config.election_ticks):
+    # Until a member has stored an entry of this term, even its replies to heartbeats wait for a sync.
+    timeout = config.election_ticks + (s.sync_ticks if s.commit < s.own_first else 0)
+    if s.elapsed > timeout or (checks and s.elapsed == timeout):
         s.elapsed = 0
         if not quorum_heard(s):
             become_follower(s, s.term, NOBODY)
@@ -55,7 +65,7 @@ def tick_follower(s: State) -> None:
     if may_follower_quiesce(s):
         return
     s.elapsed += 1
-    if s.elapsed >= s.timeout and may_campaign(s):
+    if has_timed_out(s) and may_campaign(s):
         ask_prevotes(s)
 
 
@@ -98,6 +108,27 @@ def ask_prevotes(s: State) -> None:
                     commit=s.commit,
                 )
             )
+
+
+def forget_leader(s: State) -> None:
+    """Makes a follower campaign within a few ticks, since its leader is gone."""
+    if s.role == Role.FOLLOWER and s.leader != NOBODY:
+        s.leader = NOBODY
+        s.quick_prevotes = QUICK_PREVOTES
+        s.timeout = s.elapsed + s.random.randrange(1, 4)
+
+
+def resign(s: State) -> None:
+    """Steps down, and tells the voters that may still follow this replica: a quiesced one has no timeout.
+
+    The notice is a pre-vote with ``reject``. Older releases take it for an ordinary one, which also makes
+    them forget the leader that sent it.
+    """
+    if s.leader in (s.id, NOBODY):
+        for voter in sorted(s.voters - {s.id}):
+            s.messages.append(Message(MessageKind.PRE_VOTE, s.id, voter, Term(s.term + 1), reject=True))
+    become_follower(s, s.term, NOBODY)
+    s.transfer_term, s.goal = Term(0), UNHEARD
 
 
 def start_election(s: State, *, transfer: bool = False) -> None:
@@ -238,6 +269,10 @@ def on_applied_all(s: State) -> None:
 def accept_term(s: State, m: Message) -> bool:
     """Handles the term of a message from another term. Returns whether the message should be processed."""
     kind = m.kind
+    if kind == MessageKind.PRE_VOTE and m.reject:  # See `resign`.
+        if m.sender == s.leader and m.term > s.term:
+            forget_leader(s)
+        return False
     if m.term < s.term:
         _answer_stale(s, m)
         return False

@@ -63,6 +63,7 @@ class CommonState:
         "saved_commit",
         "saved_term",
         "saved_vote",
+        "sync_ticks",
         "term",
         "term_unsynced",
         "timeout",
@@ -115,6 +116,8 @@ class CommonState:
         """Ticks since the leader was heard or the campaign began; on a leader, since the last quorum check.
         """
         self.timeout = random.randrange(config.election_ticks, 2 * config.election_ticks)
+        self.sync_ticks = 0
+        """The extra time that the syncs of an election need on slow disks."""
         self.uncommitted_bytes = 0
         self.transferee = NOBODY
         self.transfer_elapsed = 0
@@ -133,6 +136,13 @@ def send(s: CommonState, message: Message) -> None:
 def random_timeout(s: CommonState) -> int:
     """Ticks without a leader before a campaign (thesis, section 3.4)."""
     return s.random.randrange(s.config.election_ticks, 2 * s.config.election_ticks)
+
+
+def has_timed_out(s: CommonState) -> bool:
+    """Whether a replica that does not lead should campaign. An election that is under way gets time for its
+    syncs, or slow disks would make each one fail."""
+    is_electing = s.role == Role.CANDIDATE or (s.role == Role.FOLLOWER and s.term_unsynced)
+    return s.elapsed >= s.timeout + (s.sync_ticks if is_electing else 0)
 
 
 def hears_leader(s: CommonState) -> bool:
@@ -336,6 +346,10 @@ class Ordering:
         s.config = config
         s.elapsed, s.timeout = 0, random_timeout(s)
 
+    def expect_slow_syncs(self, ticks: int) -> None:
+        """Gives each election, and a new leader's first entry, this much extra time."""
+        self._common.sync_ticks = ticks
+
     @abstractmethod
     def status(self) -> ReplicaStatus:
         """A copy of the state, for people and checks."""
@@ -405,6 +419,11 @@ class Ordering:
     def leader_down(self) -> None:
         """Forgets the leader, whose node is known to be down, so that this replica does not refuse other
         candidates. Campaigns in 1 to 3 ticks. Does nothing if this replica follows no leader."""
+
+    @abstractmethod
+    def resign(self) -> None:
+        """Stops leading, campaigning and following, without a write. Members that rely on this replica are
+        told to replace it at once. It takes part again with its next tick or message."""
 
     @abstractmethod
     def unreachable(self, replica: ReplicaId) -> None:

@@ -8,6 +8,7 @@ from typing import Final
 from quorate.raftgroup.election import (
     accept_term,
     ask_prevotes,
+    forget_leader,
     may_campaign,
     on_applied_all,
     on_pre_vote,
@@ -15,6 +16,7 @@ from quorate.raftgroup.election import (
     on_timeout_now,
     on_vote,
     on_vote_reply,
+    resign,
     start_election,
     tick_follower,
     tick_leader,
@@ -48,7 +50,6 @@ from quorate.raftgroup.progress import ProgressState
 from quorate.raftgroup.quiescence import may_follower_quiesce, may_leader_quiesce
 from quorate.raftgroup.state import State
 from quorate.raftgroup.types import (
-    NOBODY,
     Config,
     Entry,
     EntryKind,
@@ -162,11 +163,10 @@ class Replica(Ordering):
                 ask_prevotes(s)
 
     def leader_down(self) -> None:
-        s = self._state
-        if s.role == Role.FOLLOWER and s.leader != NOBODY:
-            s.leader = NOBODY
-            s.quick_prevotes = QUICK_PREVOTES
-            s.timeout = s.elapsed + s.random.randrange(1, 4)
+        forget_leader(self._state)
+
+    def resign(self) -> None:
+        resign(self._state)
 
     def leader_silent(self) -> None:
         s = self._state

@@ -18,7 +18,7 @@ COPY            previous slot    last slot             leader's  ``entries``; ``
 LOGGED          last slot                              matched   ``context`` alike; ``reject``: wants a COPY
 HEARTBEAT       last slot        the receiver's match  capped    ``context``, ``clock``, ``reject`` as in Raft
 TIMEOUT_NOW                      the receiver's match  capped
-SUSPECT                                                          ``term`` is 0
+SUSPECT                                                          ``term`` is 0; ``reject``: it resigns
 SUSPECT_REPLY                    the sender's view               ``term`` is 0; only sent to agree
 VIEW_REQUEST
 VIEW_REPORT     last slot        last firm slot        own       ``log_term``: the view of the last slot

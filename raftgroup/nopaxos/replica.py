@@ -7,7 +7,14 @@ from typing import Final
 
 from quorate.raftgroup.nopaxos import sequencing, syncing, views
 from quorate.raftgroup.nopaxos.state import Leading, Member, State, become_follower, enter_view, follow
-from quorate.raftgroup.ordering import QUICK_PREVOTES, Ordering, has_output, take_output
+from quorate.raftgroup.ordering import (
+    QUICK_PREVOTES,
+    UNHEARD,
+    Ordering,
+    has_output,
+    has_timed_out,
+    take_output,
+)
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.types import (
     NOBODY,
@@ -104,16 +111,20 @@ class NoPaxosReplica(Ordering):
         beats = s.ticks % s.config.heartbeat_ticks == 0
         if s.leading is not None:
             _tick_leader(s, s.leading, beats)
-        elif s.elapsed >= s.timeout and s.id in s.voters:
+        elif has_timed_out(s) and s.id in s.voters:
             views.suspect(s)
-        elif s.role == Role.CANDIDATE and s.elapsed >= s.timeout:
+        elif s.role == Role.CANDIDATE and has_timed_out(s):
             become_follower(s)
         elif s.role == Role.CANDIDATE and beats:
             views.request_reports(s)
 
     def step(self, message: Message) -> None:
         s, kind = self._state, message.kind
-        if kind == MessageKind.SUSPECT:
+        if kind == MessageKind.SUSPECT and message.reject:  # The sender resigns.
+            self.unreachable(message.sender)
+            if message.sender == s.trusted:
+                self.leader_down()
+        elif kind == MessageKind.SUSPECT:
             views.on_suspect(s, message)
         elif kind == MessageKind.SUSPECT_REPLY:
             views.on_suspect_reply(s, message)
@@ -192,6 +203,14 @@ class NoPaxosReplica(Ordering):
         if s.role == Role.FOLLOWER and s.trusted != NOBODY:
             become_follower(s)
             s.hurry, s.timeout = QUICK_PREVOTES, s.random.randrange(1, 4)
+
+    def resign(self) -> None:
+        """A follower says so, too: it may be the sequencer."""
+        s = self._state
+        become_follower(s)
+        s.goal = UNHEARD
+        for voter in sorted(s.voters - {s.id}):
+            s.messages.append(Message(MessageKind.SUSPECT, s.id, voter, Term(0), reject=True))
 
     def unreachable(self, replica: ReplicaId) -> None:
         s, p = self._state, self._member(replica)
@@ -293,7 +312,9 @@ def _tick_leader(s: State, lead: Leading, beats: bool) -> None:
     timeouts = LOSING_TIMEOUTS if lead.has_lost else STALLED_TIMEOUTS
     late_ticks = lead.stalled_ticks - timeouts * config.election_ticks
     has_failed = late_ticks > 0 and (lead.has_lost or late_ticks > lead.submitted_bytes // SUBMITTED_A_TICK)
-    if s.elapsed >= config.election_ticks:
+    # Until a member has stored an entry of this view, even its replies to heartbeats wait for a sync.
+    is_new = s.commit < lead.first or lead.members[lead.sequencer].match < lead.first
+    if s.elapsed >= config.election_ticks + (s.sync_ticks if is_new else 0):
         s.elapsed = 0
         if joint_vote(s.membership, {p.id: p.active for p in lead.members.values()}) != Vote.WON:
             become_follower(s)

@@ -9,6 +9,7 @@
 - ``replicas.py``: opens, creates and removes this node's replicas
 - ``registration.py``: tells group 0 what this node is
 - ``presence.py``: which peers are there
+- ``hung_disks.py``: takes the node out of its groups while its disk hangs
 - ``quiescence.py``, ``ticks.py``: groups that have nothing to do, and a node that sleeps
 - ``elections.py``, ``throttle.py``: many groups that need a leader at once, or greet a node
 - ``flushes.py``: writes the state of groups to the store

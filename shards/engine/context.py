@@ -29,4 +29,6 @@ class NodeContext:
         self.forwarding: Final = Forwarding(boot_id)
         self.connected_peers: Final = self.forwarding.connected_peers
         """The boot id of each connected peer."""
+        self.working_peers: Final = self.forwarding.working_peers
+        """The same without the peers that are sidelined because their disks hang."""
         self.disk: Final = Disk()

@@ -96,7 +96,7 @@ class Elections:
         mine, others = self._mine, self._others
         leaderless: list[GroupDriver] = []
         for group, driver in self._groups.awake.items():  # What changes a group wakes it.
-            if driver.replica.has_leader:
+            if driver.replica.has_leader or driver.is_sidelined:
                 if mine or others:
                     mine.pop(group, None)
                     others.pop(group, None)
@@ -174,7 +174,9 @@ class Elections:
         waiting = self._others if self._helps and not self._mine else self._mine
         for group in list(islice(waiting, free)):
             driver = waiting.pop(group)
-            if self._groups.all.get(group) is driver and not driver.replica.has_leader:
+            if self._groups.all.get(group) is driver and not (
+                driver.replica.has_leader or driver.is_sidelined
+            ):
                 self._throttle.begin(now_ms, driver)
                 driver.replica.campaign(repeats=False)
                 self._groups.touch(driver)

@@ -28,7 +28,8 @@ answers. If both followers are faster than the leader's disk, the put commits wi
 The trap is that *written* does not mean *durable*, nor even *readable*. A round that writes nothing may still
 acknowledge entries of an earlier batch, so its replies wait for that batch's sync. And RocksDB may refuse a
 batch for a while. The engine is then *stalled*: heartbeats go on, but it applies, reads and flushes nothing,
-since the store lacks that batch.
+since the store lacks that batch. If a write or a sync waits for seconds, the node leaves its groups to others
+(``hung_disks.py``).
 """
 
 from __future__ import annotations
@@ -48,6 +49,7 @@ from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.caches import Caches
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.flushes import Flushes
+from quorate.shards.engine.hung_disks import HungDisks
 from quorate.shards.engine.jobs.hash_scheduler import HashScheduler
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.peer_changes import PeerChanges
@@ -206,9 +208,13 @@ class Engine:
 
         # Other nodes.
         self._peers: Final = PeerChanges(context, self.journal)
+        self.hung_disks: Final = HungDisks(
+            context, self.writer, self._peers.presence.present, peer_sidelined=self._peers.sidelined
+        )
         self._sections: Final = PeerSections(
             context,
             presence=self._peers.presence,
+            hung_disks=self.hung_disks,
             snapshots=self.snapshots,
             dispatch=self._serving.dispatch,
             random=random,
@@ -372,6 +378,10 @@ class Engine:
         """A client's connection is closed."""
         self._inbox.append(lambda now_ms: self._serving.closed(connection))
 
+    def probe_disk(self, idle_ms: int) -> None:
+        """Checks with a write whether the disk works, if it has been idle for this long."""
+        self._inbox.append(lambda now_ms: self.hung_disks.probe(idle_ms))
+
     def sync_done(self, round_number: int) -> None:
         """Everything written up to ``round_number`` is durable."""
         self._inbox.append(SyncDone(round_number))
@@ -471,6 +481,7 @@ class Engine:
                 driver.paused(now_ms, ticks * self.settings.tick_ms)
         self.journal.tick(now_ms, is_disk_full=bool(self.disk.shortage))
         counted = min(ticks, TICKS_A_ROUND_MAX)
+        self.hung_disks.tick(counted * self.settings.tick_ms, self.timing)
         self._elections.tick(now_ms, counted)
         self._peers.quiescence.settle(now_ms)
         for _ in range(counted):

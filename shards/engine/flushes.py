@@ -39,7 +39,7 @@ class Flushes:
     ) -> None:
         """``awaited`` returns the groups that a snapshot waits for."""
         self._groups: Final = context.groups.all
-        self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._awaited: Final = awaited
         self._settings: Final = context.settings
         tail_bytes = min(FULL_TAIL_BYTES, context.settings.log_tail_bytes)
@@ -96,7 +96,7 @@ class Flushes:
         self._was_full = is_full
         for group in list(self._uncut):
             driver = self._groups[group]
-            driver.cut_log(batch, self._settings_if_full if is_full else self._settings, self._connected)
+            driver.cut_log(batch, self._settings_if_full if is_full else self._settings, self._working)
             if driver.is_quiesced and not driver.applying.is_dirty:
                 del self._uncut[group]
 

@@ -34,7 +34,7 @@ class KnownPartitions:
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
         self._disk: Final = context.disk
-        self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._table: Final = PartitionTable(
             self._count_partitions, self._exists_name, self._would_wait, self._ask
         )
@@ -121,7 +121,7 @@ class KnownPartitions:
     def _shortage_of(self, node: NodeId | None) -> int:
         if node == self._node:
             return self._disk.shortage
-        if node is None or node not in self._connected:
+        if node is None or node not in self._working:
             return _AWAY
         return self._disk.of_peers.get(node, Shortage.NONE)
 

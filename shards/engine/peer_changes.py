@@ -1,4 +1,4 @@
-"""Tells the groups of a node when a peer connects, disconnects, falls silent or speaks again."""
+"""Tells the groups of a node when a peer connects, disconnects, falls silent, is sidelined or returns."""
 
 from __future__ import annotations
 
@@ -84,6 +84,19 @@ class PeerChanges:
             self._journal.add(now_ms, "connected", peer=int(node))
         self._forwarding.peer_up(node, boot_id, levels)
         self.presence.peer_up(node)
+        self._returned(node)
+
+    def sidelined(self, node: NodeId, is_sidelined: bool) -> None:
+        """Takes whether a peer has left its groups because its disk hangs. Its replicas resign themselves."""
+        if not self._forwarding.peer_sidelined(node, is_sidelined):
+            return
+        self.presence.update(node)
+        if is_sidelined:
+            self.elections.nodes_changed()
+        else:
+            self._returned(node)
+
+    def _returned(self, node: NodeId) -> None:
         self.elections.nodes_changed()
         for driver in self._groups.all.values():
             if driver.peer_up(node):

@@ -8,6 +8,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message, MessageKind
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.dispatch import Dispatch
+from quorate.shards.engine.hung_disks import LAG_REPORTS, HungDisks
 from quorate.shards.engine.presence import NO_REPLICA, Presence
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.snapshots.wire import decode_reply, decode_snapshot
@@ -30,6 +31,7 @@ class PeerSections:
         context: NodeContext,
         *,
         presence: Presence,
+        hung_disks: HungDisks,
         snapshots: Snapshots,
         dispatch: Dispatch,
         random: RandomSource,
@@ -39,6 +41,8 @@ class PeerSections:
         self._groups: Final = context.groups
         self._disk: Final = context.disk
         self._presence: Final = presence
+        self._hung_disks: Final = hung_disks
+        self._forwarding: Final = context.forwarding
         self._snapshots: Final = snapshots
         self._dispatch: Final = dispatch
 
@@ -61,6 +65,8 @@ class PeerSections:
             for group, message in decode_beats(payload):
                 if message.receiver == NO_REPLICA:
                     self._presence.lacks_space(node, message)
+                elif message.receiver == LAG_REPORTS:
+                    self._hung_disks.reported(node, message)
                 else:
                     self._step(node, group, message)
         elif kind == SectionKind.SNAPSHOT:
@@ -73,6 +79,10 @@ class PeerSections:
     def _step(self, node: NodeId, group: GroupId, message: Message) -> None:
         driver = self._groups.all.get(group)
         if driver is not None and message.receiver == driver.replica.id:
+            if driver.is_sidelined:
+                if message.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT):
+                    self._forwarding.leaders[group] = node
+                return
             if self._disk.shortage and self._lacks_space_for(driver, message):
                 return
             if self._lost_ppm and self._random.randrange(0, 1_000_000) < self._lost_ppm:
@@ -96,7 +106,7 @@ class PeerSections:
             return  # The sender tries again later.
         group, message, part = decode_snapshot(payload)
         driver = self._groups.all.get(group)
-        if driver is not None and message.receiver == driver.replica.id:
+        if driver is not None and message.receiver == driver.replica.id and not driver.is_sidelined:
             driver.leadership.nodes.setdefault(message.sender, node)
             driver.step(message)
             self._groups.active[group] = driver

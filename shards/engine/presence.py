@@ -31,10 +31,11 @@ def _shortage_report(shortage: int) -> bytes:
 
 
 class Presence:
-    """The peers of a node that are connected and not silent."""
+    """The peers of a node that are connected, and neither silent nor sidelined (``hung_disks.py``)."""
 
     def __init__(self, context: NodeContext) -> None:
         self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._send: Final = context.outbox.peer
         self._disk: Final = context.disk
         self._config = context.settings.raft
@@ -42,6 +43,7 @@ class Presence:
         """They, and this node."""
         self._silence: Final[dict[NodeId, int]] = {}
         """Ticks since something came from each connected peer that gives signs of life."""
+        self._silent: Final[set[NodeId]] = set()
         self._unsent_ticks = 0
 
     def retime(self, config: Config) -> None:
@@ -51,8 +53,16 @@ class Presence:
 
     def peer_up(self, node: NodeId) -> None:
         """A peer has connected."""
-        self.present.add(node)
+        self._silent.discard(node)
         self._silence.pop(node, None)
+        self.update(node)
+
+    def update(self, node: NodeId) -> None:
+        """Decides again whether a peer is present."""
+        if node in self._working and node not in self._silent:
+            self.present.add(node)
+        else:
+            self.present.discard(node)
 
     def peer_down(self, node: NodeId) -> None:
         """A peer's connection is lost."""
@@ -64,8 +74,9 @@ class Presence:
         """Notes that something came from a connected peer. Returns whether it was silent before."""
         if node in self._silence:
             self._silence[node] = 0
-            if node not in self.present:
-                self.present.add(node)
+            if node in self._silent:
+                self._silent.discard(node)
+                self.update(node)
                 return True
         return False
 
@@ -91,7 +102,8 @@ class Presence:
         silent: list[NodeId] = []
         for node, before in self._silence.items():
             self._silence[node] = before + ticks
-            if before + ticks >= config.election_ticks and node in self.present:
-                self.present.discard(node)
+            if before + ticks >= config.election_ticks and node not in self._silent:
+                self._silent.add(node)
+                self.update(node)
                 silent.append(node)
         return silent

@@ -66,6 +66,12 @@ class Routing:
     def pass_on(self, origin: Origin, group: GroupId, record: bytes) -> None:
         """Does the same for a client's own request. Raises ProtocolError if it is malformed."""
         driver = self._groups.all.get(group)
+        if driver is not None and driver.is_sidelined:
+            if origin.connection == NodePart.PROPOSALS and is_follower_read(record):
+                # No other replica can say whether this one is up to date.
+                self._outbox.answer(origin, _UNAVAILABLE)
+                return
+            driver = None
         if driver is not None and (driver.leads or is_follower_read(record)):
             if self._cluster.state is None and origin.connection >= 0:
                 # A restarted node may lead before it has heard of the cluster. It cannot check requests yet.
@@ -125,7 +131,9 @@ class Routing:
     def _knowing_leader(self, group: GroupId) -> GroupDriver | None:
         """The group's replica on this node, if new leaders make themselves known to it."""
         driver = self._groups.all.get(group)
-        return driver if driver is not None and (driver.replica.leader or driver.replica.is_voter) else None
+        if driver is None or driver.is_sidelined:
+            return None
+        return driver if driver.replica.leader or driver.replica.is_voter else None
 
     def _nodes_of(self, group: GroupId) -> list[NodeId]:
         shard_map = self._cluster.shard_map

@@ -127,6 +127,7 @@ class Serving:
             node=node,
             cluster=cluster,
             connected_peers=context.connected_peers,
+            working_peers=context.working_peers,
             levels=context.forwarding.levels,
             observations=jobs.balancer.observations,
             is_balancing=jobs.balancer.is_busy,

@@ -49,6 +49,8 @@ SPACE_S: Final = 0.25
 """How often the node checks the disk's free space when there is little."""
 SPACE_REST_S: Final = 1.0
 """The same when there is much, so that an idle node seldom wakes up."""
+PROBE_MS: Final = 1000
+"""A disk that has been idle for this long gets a write. Otherwise an idle node would not know of a hang."""
 HAND_OVER_PATIENCE_S: Final = 5.0
 """Clients of a node whose disk is full wait for so long if other nodes may take over its groups."""
 
@@ -80,7 +82,8 @@ def jobs_of(
 
 
 async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
-    """Tells the engine how much space is missing. It takes no new data while the disk is almost full."""
+    """Tells the engine how much space is missing, and has it probe an idle disk. The engine takes no new data
+    while the disk is almost full."""
     since = trio.current_time()
     while True:
         before, now = engine.disk.shortage, trio.current_time()
@@ -100,6 +103,8 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
         )
         if shortage != before:
             waker.wake()
+        if not shortage and engine.formed:
+            engine.probe_disk(PROBE_MS)
         if space.must_keep:
             try:
                 await trio.to_thread.run_sync(space.keep)

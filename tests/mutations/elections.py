@@ -8,6 +8,7 @@ from quorate.raftgroup import election, leading
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.state import State
 from quorate.raftgroup.types import NOBODY, Message, MessageKind, Ready, Role, Term
+from quorate.shards.engine.hung_disks import HungDisks
 from quorate.shards.storage.store.store_writer import StoreWriter
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import CONSENSUS, ENGINE
@@ -203,3 +204,13 @@ def _precandidate_keeps_its_leader(patch: Patch) -> None:
 )
 def _campaign_before_all_is_applied(patch: Patch) -> None:
     swap(patch, election, "may_campaign", lambda s: s.role != Role.LEADER and s.id in s.voters)
+
+
+@mutation(
+    "hung-disk-keeps-leading",
+    "A node whose disk hangs stays in its groups, since its heartbeats go on.",
+    rule="while a majority is healthy, every call completes",
+    suites=("hung-disk",),
+)
+def _hung_disk_keeps_leading(patch: Patch) -> None:
+    patch.setattr(HungDisks, "_sideline", lambda self, lags, limit_ms: None)

@@ -127,6 +127,9 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "lock": _world(_LOCK),
     "lock-clients": _world(replace(_LOCK, faults=("client",))),
     "lock-partitions": _world(replace(_LOCK, faults=("client", "isolate", "split"))),
+    "hung-disk": _world(
+        replace(_ALONE, workloads=("counter",), groups=3, faults=("hung_disk",), heal_ms=10_000)
+    ),
     "whole": _world(Setting()),
     "more-nodes": _world(Setting(nodes=5, groups=3, replicas=3, fault_ms=3000), 1014),
     # The store and snapshots.

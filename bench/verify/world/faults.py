@@ -16,6 +16,8 @@ Disks:
 
 - ``slow_sync``; ``stall_sync``: no sync ends; ``sync_failure``: the node must stop
 - ``refuse``: writes are refused; ``full_disk``: the same for long
+- ``hung_disk``: no sync ends, and soon writes are refused. It outlasts all other faults, and every call must
+  complete meanwhile
 - ``damage``: the node refuses to serve until its disk is repaired
 
 Clocks: ``clock`` runs up to half a percent fast or slow, and ``clock_jump`` goes up to a minute forward. No
@@ -163,6 +165,10 @@ def _slowness(random: Random, nodes: Nodes) -> Details:
     return {"node": random.choice(nodes), "slow_ms": random.choice((20, 150, 500))}
 
 
+def _buffers(random: Random, nodes: Nodes) -> Details:
+    return {"node": random.choice(nodes), "buffered": random.choice((0, 20, 1000))}
+
+
 def _rate(random: Random, nodes: Nodes) -> Details:
     drift = random.randint(-CLOCK_DRIFT_PPM_MAX, CLOCK_DRIFT_PPM_MAX)
     return {"node": random.choice(nodes), "rate_ppm": PPM + drift}
@@ -280,6 +286,21 @@ def _stall_sync(target: Target, details: Details) -> Course:
     yield None
     target.say(f"node {node}'s syncs go on")
     target.disks[node].set_stalled(False)
+
+
+def _hang(target: Target, details: Details) -> Course:
+    node = details["node"]
+    target.say(f"node {node}'s disk hangs")
+    disk = target.disks[node]
+    full_at = disk.written + details["buffered"]
+    goes_on = True
+    while goes_on:  # The end of another fault may have repaired the disk.
+        disk.set_stalled(True)
+        disk.refusing = disk.written >= full_at
+        goes_on = yield 100
+    target.say(f"node {node}'s disk returns")
+    disk.refusing = False
+    disk.set_stalled(False)
 
 
 def _refuse(target: Target, details: Details) -> Course:
@@ -401,6 +422,7 @@ CHANGES: Final = ("join", "leave", "lose", *MOVES)
 """Kinds that change the cluster itself while it serves: nodes, groups and the owners of slots."""
 UPGRADE: Final = "upgrade"
 """The cluster begins with an older release, and gets today's node by node."""
+HUNG_DISK: Final = "hung_disk"
 KINDS: Final[dict[str, Kind]] = {
     "crash": Kind(one_node, _crash_one),
     "crash_minority": Kind(_nodes, _crash),
@@ -418,6 +440,7 @@ KINDS: Final[dict[str, Kind]] = {
     "stall_sync": Kind(one_node, _stall_sync),
     "refuse": Kind(one_node, _refuse),
     "full_disk": Kind(one_node, _refuse, times=5),
+    HUNG_DISK: Kind(_buffers, _hang, is_usual=False, in_bare=False),
     "sync_failure": Kind(one_node, _sync_failure),
     "damage": Kind(one_node, _damage, in_bare=False, times=2),
     "clock": Kind(_rate, _drift),

@@ -66,11 +66,12 @@ class Nemesis:
         for number, fault in enumerate(self.plan):
             self._heap.at(fault.at_ms, partial(self._begin, number))
 
-    def heal(self) -> None:
-        """Ends all faults, begins no more, and restarts nodes that are down."""
+    def heal(self, but: str = "") -> None:
+        """Ends all faults ``but`` those of one kind, begins no more, and restarts nodes that are down."""
         self._ended = True
         for number in sorted(self._open):
-            self._go_on(number, False)
+            if self.plan[number].kind != but:
+                self._go_on(number, False)
         for node in self._target.nodes:
             self._target.ensure_up(node)
 

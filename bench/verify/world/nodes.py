@@ -301,7 +301,7 @@ class SimNode:
             self._promised(group, message)
         elif section[0] == SectionKind.HEARTBEATS:
             for group, message in decode_beats(section[SECTION_HEADER_BYTES:]):
-                if message.receiver != NO_REPLICA:
+                if message.sender != NO_REPLICA:
                     self._promised(group, message)
 
     def _promised(self, group: GroupId, message: Message) -> None:

@@ -18,7 +18,7 @@ from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.cluster import Cluster
 from quorate.bench.verify.world.database.cluster import BALLASTS, DatabaseCluster, draw_roles
 from quorate.bench.verify.world.database.faults import ASYNC_FAILOVER
-from quorate.bench.verify.world.faults import CHANGES, KINDS, MOVES, UPGRADE
+from quorate.bench.verify.world.faults import CHANGES, HUNG_DISK, KINDS, MOVES, UPGRADE
 from quorate.bench.verify.world.keeping import Keeper
 from quorate.bench.verify.world.nemesis import QUIET_MS, Nemesis, Plan, draw_plan
 from quorate.bench.verify.world.setting import BACKENDS, POSTGRES, Setting, make_workload, repeat_command
@@ -40,6 +40,8 @@ CHANGES_MAX: Final = 5
 """The most lasting changes of a run."""
 CLIENTS_MAX: Final = 16
 """With this many live clients, bursts use the existing ones."""
+HANG_MS: Final = 86_400_000
+"""Longer than any run: a hung disk returns only when the run heals it."""
 VIOLATIONS: Final = (InvariantViolation, raft.InvariantViolation, HistoryViolation, errors.QuorateError)
 """Errors by which a run reports a violation."""
 
@@ -106,6 +108,8 @@ class World:
         self._run_until(self.setting.fault_ms)
         self._heal()
         self._end_calls()
+        if self._can_spare_hung_disk():
+            self.nemesis.heal()
         self._demand("changes of the cluster end", self.heap.now_ms + self.setting.heal_ms, self._is_changed)
         # A leader takes a jump of its clock for a pause of its process, and extends all leases by it.
         deadline = self.heap.now_ms + self.setting.heal_ms + max(self.cluster.jumped_ms.values())
@@ -166,7 +170,7 @@ class World:
         """The faults, and beside them a few lasting changes of the cluster."""
         nodes, until_ms, kinds = self.cluster.nodes, self.setting.fault_ms, self.setting.faults
         changes = [kind for kind in kinds if kind in CHANGES]
-        faults = [kind for kind in kinds if kind not in (*CHANGES, UPGRADE)]
+        faults = [kind for kind in kinds if kind not in (*CHANGES, UPGRADE, HUNG_DISK)]
         known = BACKENDS[self.setting.backend]
         plan = list(draw_plan(self.seed.stream("plan"), nodes, faults, until_ms, known))
         if changes:
@@ -175,16 +179,11 @@ class World:
                 kind = random.choice(changes)
                 at_ms = random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms))
                 plan.append(Fault(at_ms, kind, 0, KINDS[kind].draw(random, nodes)))
-        if UPGRADE in kinds:
-            random = self.seed.stream("upgrade")
-            plan.append(
-                Fault(
-                    random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms)),
-                    UPGRADE,
-                    0,
-                    KINDS[UPGRADE].draw(random, nodes),
-                )
-            )
+        for kind, last_ms in ((UPGRADE, 0), (HUNG_DISK, HANG_MS)):  # These happen once.
+            if kind in kinds:
+                random = self.seed.stream(kind)
+                at_ms = random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms))
+                plan.append(Fault(at_ms, kind, last_ms, KINDS[kind].draw(random, nodes)))
         return tuple(sorted(plan, key=lambda fault: fault.at_ms))
 
     # --- Phases -------------------------------------------------------------------------------------
@@ -203,10 +202,15 @@ class World:
         self.trace("world", "everything is healed")
         self._closing = True
         self.cluster.begin_healing()
-        self.nemesis.heal()
+        self.nemesis.heal(but=HUNG_DISK if self._can_spare_hung_disk() else "")
         self.cluster.network.heal()
         for client in self.clients:
             client.heal()
+
+    def _can_spare_hung_disk(self) -> bool:
+        """Whether a disk hangs, and every group has a healthy majority without it."""
+        begun = self.nemesis.begun
+        return 0 < 2 * begun[HUNG_DISK] < self.setting.replicas and not (begun["leave"] or begun["lose"])
 
     def _is_changed(self) -> bool:
         return self.cluster.is_changed

@@ -10,7 +10,7 @@ from quorate.bench.verify.workloads.catalog import WORKLOADS
 from quorate.bench.verify.workloads.workload import Workload
 from quorate.bench.verify.world.clock import Seed
 from quorate.bench.verify.world.database.faults import ASYNC_FAILOVER, DATABASE_KINDS
-from quorate.bench.verify.world.faults import CHANGES, KINDS, UPGRADE, USUAL, Kind
+from quorate.bench.verify.world.faults import CHANGES, HUNG_DISK, KINDS, UPGRADE, USUAL, Kind
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 
 POSTGRES: Final = "postgres"
@@ -113,6 +113,8 @@ class Setting:
             faults.update(CHANGES)
         if EVER_KNOWN.issuperset(workloads) and Seed(number).stream("releases").random() < 0.3:
             faults.add(UPGRADE)
+        if Seed(number).stream("hanging").random() < 0.3:
+            faults.add(HUNG_DISK)
         setting = cls(
             nodes=nodes,
             groups=random.choice((1, 2, 3)),

@@ -201,7 +201,7 @@ def check_leaders(status: FullStatus) -> None:
     if leaderless := _leaderless(status):
         raise Failure(f"no leader in group {_named(leaderless)}", UNAVAILABLE)
     if not status["ready"]:
-        why = "it may be starting, or cut off from other nodes"
+        why = "it may be starting, or cut off from other nodes or its disk"
         raise Failure(f"node {status['node']} is not ready; {why}: try again, or ask another", UNAVAILABLE)
 
 

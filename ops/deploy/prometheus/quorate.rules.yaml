@@ -88,6 +88,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no new data: its disk is full"
           runbook: docs/runbook.md#quoratediskfull
+      - alert: QuorateDiskHung
+        expr: quorate_disk_hung > 0 unless quorate_disk_full > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the disk of {{ $labels.instance }} hangs: stop no other node"
+          runbook: docs/runbook.md#quoratediskhung
       - alert: QuorateStoreStalled
         expr: avg_over_time(quorate_store_stalled[5m]) > 0.2
         labels: {severity: warning}

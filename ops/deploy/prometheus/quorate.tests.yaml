@@ -156,6 +156,18 @@ tests:
               runbook: docs/runbook.md#quoratediskfull
   - interval: 1m
     input_series:
+      - {series: 'quorate_disk_hung{instance="n1",job="quorate"}', values: '0 1x5'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: QuorateDiskHung, exp_alerts: []}
+      - eval_time: 4m
+        alertname: QuorateDiskHung
+        exp_alerts:
+          - exp_labels: {instance: n1, job: quorate, severity: critical}
+            exp_annotations:
+              summary: "the disk of n1 hangs: stop no other node"
+              runbook: docs/runbook.md#quoratediskhung
+  - interval: 1m
+    input_series:
       - {series: 'quorate_store_stalled{instance="n1",job="quorate"}', values: '0 1 0 1 0 1 0 1'}
     alert_rule_test:
       - {eval_time: 0m, alertname: QuorateStoreStalled, exp_alerts: []}

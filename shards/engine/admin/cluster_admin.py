@@ -69,6 +69,7 @@ class ClusterAdministration:
         "_observations",
         "_quota_use",
         "_refresh_database",
+        "_working",
         "access",
         "operations",
     )
@@ -78,6 +79,7 @@ class ClusterAdministration:
         node: NodeId,
         cluster: KnownCluster,
         connected_peers: Mapping[NodeId, bytes],
+        working_peers: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels],
         observations: Callable[[int], Observations],
         is_balancing: Callable[[int], bool],
@@ -95,6 +97,7 @@ class ClusterAdministration:
         self._node: Final = node
         self._cluster: Final = cluster
         self._connected: Final = connected_peers
+        self._working: Final = working_peers
         self._levels: Final = levels
         self._observations: Final = observations
         self._is_balancing: Final = is_balancing
@@ -147,7 +150,8 @@ class ClusterAdministration:
         return self._observations(self._now_ms)
 
     def _is_up(self, node: NodeId) -> bool:
-        return node == self._node or node in self._connected
+        """Whether a node counts toward a quorum. One whose disk hangs does not."""
+        return node == self._node or node in self._working
 
     # --- The cluster --------------------------------------------------------------------------------
 
@@ -166,7 +170,7 @@ class ClusterAdministration:
                 "node": node,
                 "name": info.name,
                 "state": NODE_STATES[cluster.members[node].state],
-                "connected": self._is_up(node),
+                "connected": node == self._node or node in self._connected,
                 "replicas": replicas[node],
                 "leaderships": leaderships[node],
                 "votes": node in voters,
@@ -298,15 +302,17 @@ class ClusterAdministration:
         connected = staying - {host_of_node(one) for one in down}
         wanted = min(replicas_wanted(cluster), len(staying))
         if len(connected) <= wanted // 2:
-            raise Refusal(f"{', '.join(down)} cannot be reached: without {name}, groups would have no quorum")
+            has_hung = any(node in self._connected and not self._is_up(node) for node in others)
+            why = "cannot store data" if has_hung else "cannot be reached"
+            raise Refusal(f"{', '.join(down)} {why}: without {name}, groups would have no quorum")
         stuck = self._without_quorum(cluster, leaving)
         if stuck:
             raise Refusal(f"group {stuck[0]} has no quorum at present, so its replicas cannot change")
 
     def _without_quorum(self, cluster: ClusterState, members: list[Member]) -> list[int]:
         """The groups that have no quorum at present, and a voter on one of the nodes."""
-        nodes, connected_peers = {member.node for member in members}, {self._node, *self._connected}
-        return without_majority(cluster, nodes, connected_peers, self._seen().voters or {})
+        nodes, working = {member.node for member in members}, {self._node, *self._working}
+        return without_majority(cluster, nodes, working, self._seen().voters or {})
 
     def _replace(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[old node, new node or 0]``: the old node's replicas go to the new one, or to the next that joins

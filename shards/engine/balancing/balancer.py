@@ -42,6 +42,7 @@ class Balancer:
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
         self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._send: Final = context.outbox.peer
         self._note: Final = context.outbox.tell
         self._settings: Final = context.settings
@@ -139,7 +140,7 @@ class Balancer:
             self._away, self._voters, self._load = {}, {}, {}
 
     def _note_away(self, now_ms: int, cluster: ClusterState) -> None:
-        away = [node for node in cluster.members if node != self._node and node not in self._connected]
+        away = [node for node in cluster.members if node != self._node and node not in self._working]
         self._away = {node: self._away.get(node, now_ms) for node in away}
 
     def _ask(self, now_ms: int, cluster: ClusterState) -> None:

@@ -49,7 +49,7 @@ class LeaderBalancer:
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups
-        self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._sends_snapshot_to: Final = sends_snapshot_to
         self._settings: Final = context.settings
         self._disk: Final = context.disk
@@ -98,7 +98,7 @@ class LeaderBalancer:
             self._next_ms = now_ms + self._settings.balance_interval_ms
             self._note_peers(now_ms)
             if self._is_removed:
-                self._transfer_some(self._connected)
+                self._transfer_some(self._working)
             elif self._disk.shortage:
                 self._transfer_for_space(now_ms)
             elif self.heirs:
@@ -134,7 +134,7 @@ class LeaderBalancer:
         shard_map = self._cluster.shard_map
         up_since: dict[NodeId, tuple[bytes, int]] = {}
         for node in () if shard_map is None else shard_map.nodes:
-            boot_id = self._connected.get(node)
+            boot_id = self._working.get(node)
             if boot_id is not None:
                 last = self._up_since.get(node)
                 up_since[node] = last if last is not None and last[0] == boot_id else (boot_id, now_ms)
@@ -217,7 +217,7 @@ class LeaderBalancer:
         leave the cluster."""
         voters = driver.replica.membership.incoming
         nodes = [node for member, node in driver.leadership.nodes.items() if member in voters]
-        found = [node for node in nodes if node != self._node and node in self._connected]
+        found = [node for node in nodes if node != self._node and node in self._working]
         return sorted(found, key=self._leaves)
 
     def _leaves(self, node: NodeId) -> bool:

@@ -33,7 +33,7 @@ class MemberChanges:
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups
-        self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._send_request: Final = send_request
         self._unfinished: dict[GroupId, None] = {}
         self._asked_ms: dict[GroupId, int] = {}
@@ -108,13 +108,13 @@ class MemberChanges:
     def _caught_up(self, driver: GroupDriver) -> dict[ReplicaId, NodeId]:
         """The connected replicas that lack few entries, with their nodes. A few may be large, or all the data
         that there is, so they must be newer than this step."""
-        replica, connected_peers = driver.replica, self._connected
+        replica, working_peers = driver.replica, self._working
         newer = replica.last_index - self._committed.setdefault(driver.group, replica.commit)
         lag = min(TRANSFER_LAG_ENTRIES, max(newer, 0))
         return {
             member: node
             for member, node in driver.leadership.nodes.items()
-            if member == replica.id or (node in connected_peers and replica.is_up_to_date(member, lag))
+            if member == replica.id or (node in working_peers and replica.is_up_to_date(member, lag))
         }
 
     def _hand_over(

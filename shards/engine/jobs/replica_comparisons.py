@@ -107,7 +107,7 @@ class ReplicaComparisons:
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
         self._boot_id: Final = context.boot_id
-        self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._levels: Final = context.forwarding.levels
         self._alarm: Final = context.outbox.alarm
         self._settings: Final = context.settings
@@ -171,7 +171,7 @@ class ReplicaComparisons:
             known = self._compared[group] = Compared(now_ms + interval_ms)
         if known.difference is not None and not nodes.issuperset(known.difference.nodes):
             known.difference, known.changes = None, -1  # A replica that differed is no longer there.
-        present = nodes & {self._node, *self._connected}
+        present = nodes & {self._node, *self._working}
         boots = self._boots(present)
         if not known.start:
             changes = driver.applying.changes
@@ -214,7 +214,7 @@ class ReplicaComparisons:
         return node == self._node or (levels is not None and levels.highest >= LEVEL_OF_WINDOWS)
 
     def _boots(self, nodes: Iterable[NodeId]) -> dict[NodeId, bytes]:
-        return {node: self._connected.get(node, b"") for node in nodes}
+        return {node: self._working.get(node, b"") for node in nodes}
 
     # --- What arrives -------------------------------------------------------------------------------
 

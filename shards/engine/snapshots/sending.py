@@ -134,7 +134,7 @@ class SnapshotSender:
 
     def __init__(self, context: NodeContext, store: StoredGroups) -> None:
         self._groups: Final = context.groups
-        self._connected: Final = context.connected_peers
+        self._working: Final = context.working_peers
         self._outbox: Final = context.outbox
         self._settings: Final = context.settings
         self._store: Final = store
@@ -195,7 +195,7 @@ class SnapshotSender:
     def _want(self, now_ms: int, group: GroupId, member: ReplicaId, node: NodeId | None) -> None:
         key = (group, member)
         full = len(self._wanted) + len(self._sending) >= self._settings.snapshots_sent_max
-        if key in self._wanted or full or node is None or not self._connected.get(node):
+        if key in self._wanted or full or node is None or not self._working.get(node):
             return
         if now_ms >= self._retry_ms.get(key, now_ms):
             self._wanted[key] = node
@@ -238,7 +238,7 @@ class SnapshotSender:
             if driver.applying.is_dirty:
                 continue  # The store does not have the applied state yet.
             del self._wanted[key]
-            boot_id = self._connected.get(node)
+            boot_id = self._working.get(node)
             if boot_id is None or member not in driver.replica.needing_snapshot:
                 continue
             index = driver.applying.applied
@@ -275,7 +275,7 @@ class SnapshotSender:
     def _may_send(self, sending: OutgoingSnapshot) -> bool:
         """Whether the receiver is connected and has acknowledged enough."""
         window_bytes = self._settings.snapshot_window_bytes
-        return self._connected.get(sending.node) is not None and sending.may_send(window_bytes)
+        return self._working.get(sending.node) is not None and sending.may_send(window_bytes)
 
     def on_reply(self, now_ms: int, node: NodeId, reply: Reply) -> None:
         """The receiver of a snapshot has answered."""

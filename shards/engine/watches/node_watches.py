@@ -125,6 +125,8 @@ class NodeWatches:
         driver = self._groups.all.get(GroupId(request.group))
         if driver is None:
             return Code.UNAVAILABLE, "no replica of the group is on this node"
+        if driver.is_sidelined:
+            return Code.UNAVAILABLE, "the disk of this node hangs"
         if not driver.replica.is_voter:
             return Code.UNAVAILABLE, "the replica on this node is still learning, or was removed"
         if not driver.applier.owns(request.slot, request.epoch):
@@ -210,17 +212,19 @@ class NodeWatches:
         return [groups[number] for number in self._watched if number in groups]
 
     def tick(self) -> None:
-        """Handles changes that no event announces: replicas that have left, and partitions that are not open
-        yet, or idle."""
+        """Handles changes that no event announces: replicas that have left or are sidelined, and partitions
+        that are not open yet, or idle."""
         self._ticks += 1
         again = self._ticks % ASK_TICKS == 0
         if again:
             self._asked.clear()
         for number, group in list(self._watched.items()):
-            if number not in self._groups.all:
+            driver = self._groups.all.get(number)
+            if driver is None or driver.is_sidelined:
+                why = "the replica left this node" if driver is None else "the disk of this node hangs"
                 for watched in list(group.watched.values()):
                     for stream in list(watched.streams):
-                        self._end(group, stream, Code.UNAVAILABLE, "the replica left this node")
+                        self._end(group, stream, Code.UNAVAILABLE, why)
             elif again:
                 for watched in group.unknown():
                     watched.asked = False

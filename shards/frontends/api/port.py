@@ -77,6 +77,8 @@ class GrpcPort:
         system = self._engine.groups.get(SYSTEM_GROUP)
         if system is None or not self._ready.is_set():
             return "the node is not ready yet"
+        if system.is_sidelined:
+            return "the disk of the node hangs"
         return "" if system.replica.has_leader else "the node has no contact with a majority of the cluster"
 
     def connect(

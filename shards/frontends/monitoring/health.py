@@ -48,7 +48,7 @@ def checks(engine: Engine) -> list[Check]:
     leaderless = [
         group
         for group, driver in sorted(engine.groups.items())
-        if driver.replica.is_voter and not driver.replica.leader
+        if driver.replica.is_voter and not driver.replica.leader and not driver.is_sidelined
     ]
     found = [
         Check("cluster", "" if formed else "the cluster has not formed, or this node has not joined it yet"),
@@ -57,6 +57,10 @@ def checks(engine: Engine) -> list[Check]:
         Check("disk", _DISK_FULL if engine.disk.shortage else "", is_serving=True),
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
+    if hung_ms := engine.hung_disks.hung_ms:
+        # If no other node can do better, clients should still come here.
+        problem = f"a write has waited {hung_ms // 1000} s for the disk"
+        found.append(Check("sync", problem, is_serving=not engine.hung_disks.is_sidelined))
     if not engine.ready and is_ready(found):
         found.append(Check("replicas", "the node is still creating or opening its replicas"))
     else:

@@ -59,7 +59,7 @@ class Groups:
         for driver in groups.values():
             replica, applying = driver.replica, driver.applying
             self.roles[ROLES[replica.role]] += 1
-            self.leaderless += not replica.leader
+            self.leaderless += not replica.leader and not driver.is_sidelined
             self.log_entries += max(0, driver.log.last_index() + 1 - driver.log.first_index())
             self.apply_lag = max(self.apply_lag, replica.commit - applying.applied)
             applier = applying.opened
@@ -409,6 +409,12 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         "disk_full",
         "Whether the node refuses new data because its disk is full.",
         lambda now: now.engine.disk.shortage > 0,
+        notes="Alert above 0.",
+    ),
+    Family(
+        "disk_hung",
+        "Whether a current or recent write has waited seconds for the disk.",
+        lambda now: now.engine.hung_disks.hung_ms > 0,
         notes="Alert above 0.",
     ),
     Family(

@@ -125,7 +125,7 @@ class Observer:
 
 def is_unfit(answer: NodeObservation) -> bool:
     """Whether a node says that it takes no new data, so that it neither leads nor counts for a majority."""
-    return any(name in ("disk", "stopping") for name, _ in answer.get("problems", ()))
+    return any(name in ("disk", "sync", "stopping") for name, _ in answer.get("problems", ()))
 
 
 def _most(answers: Mapping[int, NodeObservation]) -> list[int]:

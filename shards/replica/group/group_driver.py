@@ -101,6 +101,8 @@ class GroupDriver:
         self.intake: Final = Intake(self.group, node, self.leadership, self.applying, self.reads)
         self.is_halted = False
         """Whether another driver has replaced this one, which then does nothing more."""
+        self.is_sidelined = False
+        """Whether the replica gets neither ticks nor messages, because the node's disk hangs."""
         self.is_quiesced = False
         """Whether the engine gives this group no ticks."""
         self.wakes_ms: int | None = None
@@ -171,7 +173,7 @@ class GroupDriver:
 
     def tick(self, now_ms: int, number: int) -> None:
         """Advances the replica's timeouts by one tick. The node numbers its ticks."""
-        if self.is_halted:
+        if self.is_halted or self.is_sidelined:
             return
         replica, self._is_fed = self.replica, False
         if replica.role == Role.LEADER:

@@ -28,15 +28,26 @@ CONNECTION_BITS: Final = 30
 class Forwarding:
     """Forwarded requests of this node's clients."""
 
-    __slots__ = ("_base", "_leaders_sent", "_pending", "_silent", "connected_peers", "leaders", "levels")
+    __slots__ = (
+        "_base",
+        "_leaders_sent",
+        "_pending",
+        "_silent",
+        "connected_peers",
+        "leaders",
+        "levels",
+        "working_peers",
+    )
 
     def __init__(self, boot_id: bytes) -> None:
         """``boot_id`` is drawn at each start of this node."""
         self._base: Final = int.from_bytes(boot_id[:4], "big") << CONNECTION_BITS
         self.connected_peers: Final[dict[NodeId, bytes]] = {}
         """Connected peers, with their boot ids."""
+        self.working_peers: Final[dict[NodeId, bytes]] = {}
+        """The same without the peers that are sidelined because their disks hang."""
         self.levels: Final[dict[NodeId, Levels]] = {}
-        """The feature levels that each of them knows."""
+        """The feature levels that each connected peer knows."""
         self._silent: Final[set[NodeId]] = set()
         """Connected peers that say nothing. They may have frozen, so nothing is forwarded to them."""
         self.leaders: dict[GroupId, NodeId] = {}
@@ -90,18 +101,21 @@ class Forwarding:
         leader = self.leaders.get(group)
         if leader in self.connected_peers and leader not in self._silent:
             return leader
-        return next(
-            (node for node in replicas if node in self.connected_peers and node not in self._silent), None
-        )
+        reached = [node for node in replicas if node in self.connected_peers and node not in self._silent]
+        for node in reached:
+            if node in self.working_peers:  # A sidelined replica knows no leader.
+                return node
+        return reached[0] if reached else None
 
     def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         """A peer has connected."""
-        self.connected_peers[node] = boot_id
+        self.connected_peers[node] = self.working_peers[node] = boot_id
         self.levels[node] = levels
 
     def peer_down(self, node: NodeId) -> list[Origin]:
         """Handles the loss of a peer, and returns the origins of the requests that it had not answered."""
         self.connected_peers.pop(node, None)
+        self.working_peers.pop(node, None)
         self.levels.pop(node, None)
         self._silent.discard(node)
         return [origin for origin, _ in self._pending.pop(node, {}).values()]
@@ -115,6 +129,16 @@ class Forwarding:
     def peer_heard(self, node: NodeId) -> None:
         """A silent peer speaks again."""
         self._silent.discard(node)
+
+    def peer_sidelined(self, node: NodeId, is_sidelined: bool) -> bool:
+        """Takes whether a peer is sidelined. Returns whether that has changed."""
+        if node not in self.connected_peers or is_sidelined == (node not in self.working_peers):
+            return False
+        if is_sidelined:
+            del self.working_peers[node]
+        else:
+            self.working_peers[node] = self.connected_peers[node]
+        return True
 
     def withdraw(self, connection: int, outbox: Outbox) -> None:
         """Asks the peers that have not answered all requests of a client's connection to drop those that they

@@ -46,6 +46,11 @@ class StoreWriter:
         return self._synced
 
     @property
+    def awaited_round(self) -> int:
+        """The last batch whose sync is or was needed."""
+        return self._waits[-1][0] if self._waits else self._synced
+
+    @property
     def is_stalled(self) -> bool:
         """Whether a batch that the store refused still waits."""
         return bool(self._refused)
@@ -70,6 +75,14 @@ class StoreWriter:
             self._waits.append((self._next - 1 if is_left_out else self._next, waits))
         if is_left_out:
             return not self._refused
+        return self._write(batch)
+
+    def probe(self) -> None:
+        """Writes an empty batch and requests its sync, which shows whether the disk works."""
+        self._write(self.batch())
+        self.sync_last()
+
+    def _write(self, batch: Batch) -> bool:
         number = self._next
         self._next += 1
         if self._refused or not self._store.write(batch):

@@ -40,6 +40,10 @@ _ABOUT_TLS: Final = re.compile(r" certificate\b| accepts TLS only| does not (use
 _FIX_TLS: Final = "Correct the certificates or the TLS settings"
 _FULL: Final = "The node rejects new data until space is freed; reads still work, unless users change."
 _PAUSED: Final = "The node has paused until space is freed; even reads wait for it."
+_HUNG: Final = (
+    "Its writes take seconds or never end. Calls wait unless the other nodes have a majority, so stop no "
+    "other node. See docs/runbook.md#quoratediskhung."
+)
 _BUSY: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
 _SLOW_PARTS: Final = {
     "sync_ms": ("The disk of {} is slow", "`quorate check perf` measures it on that host."),
@@ -437,6 +441,7 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     found += _about_links(own, nodes)
     for node in nodes:
         host = host_of_node(node["name"])
+        is_full = any(name == "disk" for name, _ in node["problems"])
         for name, problem in node["problems"]:
             if name == "disk":
                 is_paused = any(other == "store" for other, _ in node["problems"])
@@ -445,12 +450,14 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
                         "warning", f"The disk of {host} is full.", _PAUSED if is_paused else _FULL, "nodes"
                     )
                 )
+            elif name == "sync":
+                if not is_full:  # The store also waits for space.
+                    found.append(Reason("warning", f"The disk of {node['name']} hangs.", _HUNG, "nodes"))
             elif name != "groups":  # Those are listed with the groups.
                 found.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
         for warning in node["warnings"]:
             found.append(Reason("warning", f"{node['name']}: {warning}.", "", "nodes"))
         disk = node["disk"]
-        is_full = any(name == "disk" for name, _ in node["problems"])
         if disk and not is_full and disk["free_bytes"] < DISK_FREE_MIN * disk["size_bytes"]:
             share = 100 * disk["free_bytes"] / disk["size_bytes"]
             found.append(

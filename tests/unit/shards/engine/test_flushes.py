@@ -63,7 +63,7 @@ class Stage:
             log_times=LogTimes(MemoryNotes(), b""),
         )
         context: Any = SimpleNamespace(
-            node=NodeId(node), groups=SimpleNamespace(all=self.drivers), connected_peers={}, settings=settings
+            node=NodeId(node), groups=SimpleNamespace(all=self.drivers), working_peers={}, settings=settings
         )
         self.disk = context.disk = Disk()
         self.flushes = Flushes(context, awaited=lambda: self.awaited, writer=writer, now_ms=0)

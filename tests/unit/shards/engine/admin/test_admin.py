@@ -82,7 +82,7 @@ class Stage(Led):
             audited.begin,
             under_way,
             GroupAdministration(NODE, here.touch, outbox, unused, under_way.wait, under_way.reply),
-            ClusterAdministration(NODE, cluster, up, {}, unused, unused, {}, lambda: None),
+            ClusterAdministration(NODE, cluster, up, up, {}, unused, unused, {}, lambda: None),
             Observation(
                 cluster,
                 here.all,

@@ -234,7 +234,7 @@ def test_an_upgrade_is_refused_while_a_running_process_lacks_the_level():
     cluster = KnownCluster(founded(1, 1, 1)._replace(level=LEVEL - 1))
 
     def upgrade(other):
-        admin = ClusterAdministration(1, cluster, {}, {}, None, None, {}, lambda: described(other))
+        admin = ClusterAdministration(1, cluster, {}, {}, {}, None, None, {}, lambda: described(other))
         return admin.run(0, "upgrade", [LEVEL])
 
     for role in ("standby", "loading"):

@@ -1,0 +1,230 @@
+"""Takes a node out of its groups while its disk hangs, and brings it back afterwards.
+
+Heartbeats need no disk, so they say nothing about it. The node therefore times how long its writes take to
+become durable. Its *lag* is the longest of the current wait and the last two. A node with a noticeable lag
+reports it to its peers, and they probe their own disks, which may be just as slow but idle.
+
+After a wait of ``HUNG_MS``, the node *sidelines* each replica whose group has a quorum of other voters with
+much faster disks. A sidelined replica resigns, gets no ticks and drops all messages. To its group it looks
+like a replica behind a cut link, so consensus needs no new rule, and the disk is not touched. The node
+forwards that group's requests as if it had no replica.
+
+For example, the syncs of n1 stop, and n2 and n3 report no lag. After 2 s, n1 resigns in all groups, and the
+others elect leaders at once. If n2 dies later, n1 rejoins: a slow majority is better than none. Otherwise it
+rejoins after two quick syncs in a row.
+
+The trap is a fixed limit. When all disks are slow, all nodes would resign, and elections need syncs too. So
+the rule compares disks, and a group that depends on a slow disk gives its elections more time.
+
+A write that blocks the engine's own thread needs none of this: the node falls silent, and its peers replace
+it (``presence.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.raftgroup.quorum import joint_index
+from quorate.raftgroup.types import Index, Message, MessageKind, ReplicaId, Term
+from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.presence import NO_REPLICA
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.surroundings import NEVER_MS, Shortage
+from quorate.shards.replica.messages.wire import SectionKind, encode_beat, section
+from quorate.shards.replica.system.timing import Timing
+from quorate.shards.storage.store.store_writer import StoreWriter
+
+HUNG_MS: Final = 2000
+"""A disk hangs if a write waits this long, or two election timeouts if that is longer."""
+NOTICEABLE_MS: Final = 500
+"""A shorter lag is not reported. While any node reports one, idle disks are probed at this interval."""
+SLOWER_TIMES: Final = 3
+"""A replica is sidelined only if its disk is this many times slower than those of a quorum."""
+ELECTION_SYNCS: Final = 3
+"""An election waits for the syncs of the vote request, the vote, and the leader's first entry."""
+LAG_REPORTS: Final = ReplicaId(0xFFFF_FFFF)
+"""A heartbeat to this id has the sender's lag in ``hint``, and ``reject`` if it has sidelined replicas. Older
+releases drop it, since no replica has the id."""
+
+
+class WriteTimer:
+    """Times one write after the other, until the store has taken it and made it durable."""
+
+    def __init__(self, writer: StoreWriter) -> None:
+        self._writer: Final = writer
+        self._last_round = self._awaited_round = -1
+        """The timed write ends when the store has taken the first round, and has synced the second."""
+        self._is_timing = False
+        self.wait_ms = 0
+        """How long the timed write has waited."""
+        self._previous_ms = (0, 0)
+        self._synced_round = -1
+        self.idle_ms = 0
+        """How long no write has waited."""
+
+    @property
+    def lag_ms(self) -> int:
+        """The longest of the current wait and the last two."""
+        return max(self.wait_ms, self._previous_ms[0], self._previous_ms[1])
+
+    def _is_waiting(self) -> bool:
+        return self._writer.written < self._last_round or self._writer.synced_round < self._awaited_round
+
+    def tick(self, elapsed_ms: int) -> None:
+        """Adds to the current wait, or ends it and begins to time the newest write."""
+        writer = self._writer
+        if self._is_waiting():
+            self.wait_ms += elapsed_ms
+            return
+        # A quick sync begins and ends between two ticks.
+        if self._is_timing or writer.synced_round > self._synced_round:
+            self._previous_ms = (self._previous_ms[1], self.wait_ms)
+            self.wait_ms = self.idle_ms = 0
+        self._synced_round = writer.synced_round
+        self._last_round, self._awaited_round = writer.next_round - 1, writer.awaited_round
+        self._is_timing = self._is_waiting()
+        self.idle_ms = 0 if self._is_timing else self.idle_ms + elapsed_ms
+
+
+class HungDisks:
+    """Compares this node's disk with those of its peers, and sidelines its replicas."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        writer: StoreWriter,
+        present: set[NodeId],
+        *,
+        peer_sidelined: Callable[[NodeId, bool], None],
+    ) -> None:
+        """``present``: this node and the peers that are up. ``peer_sidelined`` is told whether a peer has
+        sidelined replicas."""
+        self._node: Final = context.node
+        self._groups: Final = context.groups
+        self._connected: Final = context.connected_peers
+        self._outbox: Final = context.outbox
+        self._disk: Final = context.disk
+        self._tick_ms: Final = context.settings.tick_ms
+        self._has_own_disk: Final = not context.settings.shares_store
+        self._writer: Final = writer
+        self._present: Final = present
+        self._peer_sidelined: Final = peer_sidelined
+        self._timer: Final = WriteTimer(writer)
+        self._ran_ms = 0
+        """The time in which the process has run. A pause of the process is not the disk's fault."""
+        self._due_ms = 0
+        self._reported_ms = 0
+        self._reports: Final[dict[NodeId, tuple[int, int]]] = {}
+        """Each peer's noticeable lag, and when it reported that."""
+        self._extended: list[GroupDriver] = []
+        """The replicas whose elections have extra time."""
+        self.hung_ms = 0
+        """The lag of this node's disk if it hangs; otherwise 0."""
+        self.is_sidelined = False
+        """Whether any replica on this node is sidelined."""
+
+    def probe(self, idle_ms: int) -> None:
+        """Writes and syncs an empty batch, if the disk has been idle for this long."""
+        if self._timer.idle_ms >= idle_ms:
+            self._timer.idle_ms = 0
+            self._writer.probe()
+
+    def reported(self, node: NodeId, report: Message) -> None:
+        """Takes a peer's heartbeat to :data:`LAG_REPORTS`."""
+        self._reports[node] = (int(report.hint), self._ran_ms)
+        self._peer_sidelined(node, report.reject)
+
+    def tick(self, elapsed_ms: int, timing: Timing) -> None:
+        """Times the disk. While any disk lags, it also reports and decides, once for each heartbeat."""
+        if not self._has_own_disk:
+            return
+        self._ran_ms += elapsed_ms
+        self._timer.tick(elapsed_ms)
+        lag_ms = self._timer.lag_ms if self._timer.lag_ms >= NOTICEABLE_MS else 0
+        if not (lag_ms or self._reported_ms or self._reports) or self._ran_ms < self._due_ms:
+            return
+        self._due_ms = self._ran_ms + timing.heartbeat_ms
+        limit_ms = max(HUNG_MS, 2 * timing.election_ms)
+        for node, (peer_lag_ms, at_ms) in list(self._reports.items()):
+            if not peer_lag_ms or self._ran_ms > at_ms + limit_ms:
+                del self._reports[node]
+                self._peer_sidelined(node, False)
+        self.probe(NOTICEABLE_MS)
+        self._note_hang(lag_ms if lag_ms >= limit_ms else 0)
+        lags = self._lags_of_peers()
+        if self.hung_ms or self.is_sidelined:
+            self._sideline(lags, limit_ms)
+        self._extend_elections({**lags, self._node: lag_ms})
+        if lag_ms or self._reported_ms:
+            self._report(lag_ms)
+
+    def _note_hang(self, hung_ms: int) -> None:
+        if hung_ms and not self.hung_ms:
+            self._outbox.note(
+                f"the disk hangs: a write has waited for {hung_ms // 1000} s; nodes with working disks take "
+                "over if they have a majority"
+            )
+        elif self.hung_ms and not hung_ms:
+            self._outbox.note("the disk works again")
+        self.hung_ms = hung_ms
+
+    def _lags_of_peers(self) -> dict[NodeId, int]:
+        """The lag of each peer that is up and takes entries."""
+        return {
+            node: self._reports.get(node, (0, 0))[0]
+            for node in self._present
+            if node != self._node and self._disk.of_peers.get(node) != Shortage.SEVERE
+        }
+
+    def _sideline(self, lags: dict[NodeId, int], limit_ms: int) -> None:
+        """Only the current wait sidelines a replica. The lag keeps it out, so a slow disk does not flap."""
+        self.is_sidelined = False
+        for driver in self._groups.all.values():
+            own_ms = self._timer.lag_ms if driver.is_sidelined else self._timer.wait_ms
+            is_sidelined = own_ms >= limit_ms and own_ms // SLOWER_TIMES >= _quorum_lag_ms(lags, driver)
+            self.is_sidelined = self.is_sidelined or is_sidelined
+            if is_sidelined != driver.is_sidelined:
+                driver.is_sidelined = is_sidelined
+                if is_sidelined:
+                    driver.replica.resign()
+                self._groups.touch(driver)
+
+    def _extend_elections(self, lags: dict[NodeId, int]) -> None:
+        while self._extended:
+            self._extended.pop().replica.expect_slow_syncs(0)
+        if any(lags.values()):
+            for driver in self._groups.awake.values():
+                lag_ms = _quorum_lag_ms(lags, driver)
+                if 0 < lag_ms < NEVER_MS:
+                    driver.replica.expect_slow_syncs(ELECTION_SYNCS * lag_ms // self._tick_ms)
+                    self._extended.append(driver)
+
+    def _report(self, lag_ms: int) -> None:
+        self._reported_ms = lag_ms
+        beat = Message(
+            MessageKind.HEARTBEAT,
+            NO_REPLICA,
+            LAG_REPORTS,
+            Term(0),
+            hint=Index(lag_ms),
+            reject=self.is_sidelined,
+        )
+        report = section(SectionKind.HEARTBEATS, encode_beat(SYSTEM_GROUP, beat))
+        for node in self._connected:
+            self._outbox.peer(node, Priority.CONTROL, report)
+
+
+def _quorum_lag_ms(lags: dict[NodeId, int], driver: GroupDriver) -> int:
+    """The longest lag in the group's fastest quorum among these nodes; ``NEVER_MS`` if they have none."""
+    membership, nodes = driver.replica.membership, driver.leadership.nodes
+    if not membership.incoming:  # A new replica, which knows no voters yet.
+        return NEVER_MS
+    # Negative, so that more is better, as with the index of a log.
+    speeds = {replica: -lags[node] for replica, node in nodes.items() if node in lags}
+    return -joint_index(
+        [speeds.get(voter, -NEVER_MS) for voter in membership.incoming],
+        [speeds.get(voter, -NEVER_MS) for voter in membership.outgoing],
+    )
