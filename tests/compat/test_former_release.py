@@ -92,7 +92,7 @@ def puts(client: EtcdClient, key: bytes, value: bytes) -> bool:
 
 def test_a_node_serves_clients_of_etcd_once_its_cluster_is_upgraded(tmp_path: Path, former: Path) -> None:
     port = free_port(1)
-    url, address = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 20}"
+    url, address = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 300}"
     common = [
         "--name",
         "n1",

@@ -2,7 +2,7 @@
 
 A reservation is a bound UDP socket. It excludes other workers and other test runs, leaves the TCP port to the
 server, and ends with the process. All ports are above those of ``make dev``, and below those of the
-benchmarks and of outgoing connections.
+last release's tests, of the benchmarks and of outgoing connections.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _WIDTH = 10
 """Consecutive ports that one socket reserves, at each of the offsets."""
 _OFFSETS = (0, 100, 200, 300)
 """For clients, for peers, and two more for other endpoints."""
-_FIRST_PORTS = [block + step for step in range(0, 100, _WIDTH) for block in range(11000, 31000, 400)]
+_FIRST_PORTS = [block + step for step in range(0, 100, _WIDTH) for block in range(11000, 19800, 400)]
 
 _candidates = islice(cycle(_FIRST_PORTS), os.getpid() % len(_FIRST_PORTS), None)
 _reservations = ExitStack()
