@@ -70,6 +70,8 @@ LEVEL_OF_RISING_TERM: Final = 12
 
 LEVEL_OF_UNDELIVERED: Final = 13
 """Replicated state says which answers have reached no client, so any leader takes them back."""
+LEVEL_OF_INTERRUPTIONS: Final = 13
+"""A slow command stops its user's state machine, whose timers and holds then affect no other primitive."""
 
 LEVEL: Final = 13
 """The highest level that this release knows."""

@@ -100,6 +100,8 @@ class DevOptions:
     """Do not restart a node that dies."""
     machine: Annotated[Repeated | None, Parameter(metavar="MODULE")] = None
     """Module with state machines of your own that clients may use, such as shop.auctions. May be repeated."""
+    stop_machine: Annotated[Repeated | None, Parameter(metavar="NAME")] = None
+    """Stop this state machine for good, as for `quorate serve`. May be repeated."""
     tls: Flag = False
     """Encrypt all connections, with certificates in the directory for the data."""
     tracing: Flag = False

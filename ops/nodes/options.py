@@ -143,6 +143,11 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     machine: Annotated[Repeated | None, Option("MODULE", parse=_modules, sets="NodeConfig.machines")] = None
     """Module with your own state machines that clients may use, such as shop.auctions. Must be the same on
     all nodes. May be repeated."""
+    stop_machine: Annotated[
+        Repeated | None, Option("NAME", parse=_names, sets="NodeConfig.stopped_machines")
+    ] = None
+    """Stop this state machine for good, because a call of it never ends. Copy NAME@REVISION from the log, and
+    give it to all nodes. May be repeated."""
     groups: Annotated[Whole | None, Option(parse=up_to(GROUPS_MAX), sets="NodeConfig.groups")] = None
     """Number of data groups in a new cluster, not counting group 0. Must be the same on all initial members.
     Default: 16."""
@@ -389,6 +394,10 @@ def _members(given: str, flag: str) -> tuple[Address, ...]:
         if address.is_wildcard:
             raise Failure(f"--{flag} {address}: name the host of a member")
     return tuple(dict.fromkeys(found))
+
+
+def _names(given: str | Sequence[str], flag: str) -> tuple[str, ...]:
+    return tuple(_each(given))
 
 
 def _modules(given: str | Sequence[str], flag: str) -> tuple[str, ...]:

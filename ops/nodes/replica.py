@@ -111,6 +111,8 @@ class ReplicaConfig:
     election_min: float | None = None
     """Use an election timeout of at least this many seconds, for nodes that are too far apart to elect a
     leader without it. Default: the cluster's."""
+    stop_machines: Sequence[str] = ()
+    """State machines to stop for good, because a call never ends. Copy ``NAME@REVISION`` from the log."""
     # New fields go here and need a default, because pickles list the fields by position.
 
 
@@ -227,6 +229,7 @@ def _options(config: ReplicaConfig) -> Options:
     given.update(
         label=None if labels is None else [f"{name}={value}" for name, value in labels.items()],
         machine=list(given.pop("machines")),
+        stop_machine=list(given.pop("stop_machines")),
         tls_cert=tls.cert,
         tls_key=tls.key,
         tls_ca=tls.ca,

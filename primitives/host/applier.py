@@ -13,12 +13,13 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.commands import Commands
-from quorate.primitives.host.comparing import Comparing
+from quorate.primitives.host.comparing import Comparing, is_inert
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.deleting import Deleting
 from quorate.primitives.host.draining import Draining
 from quorate.primitives.host.ending import Ending
 from quorate.primitives.host.execution import FAILED, Execution
+from quorate.primitives.host.guarding import Guard
 from quorate.primitives.host.history import HISTORY_LIMITS, Histories, History, HistoryLimits
 from quorate.primitives.host.idling import Idling
 from quorate.primitives.host.inspection import Inspection
@@ -43,7 +44,12 @@ from quorate.primitives.host.tables import CacheBudget, Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.host.unsent import UnsentMarks
-from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_LARGE_KEY_SPACES, LEVEL_OF_SUCCESSION
+from quorate.primitives.levels import (
+    LEVEL_OF_HOLDS,
+    LEVEL_OF_INTERRUPTIONS,
+    LEVEL_OF_LARGE_KEY_SPACES,
+    LEVEL_OF_SUCCESSION,
+)
 from quorate.primitives.replicated.machine import Machine
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import ANSWERS_STORED_MAX, ROWS_A_COMMAND_MAX, SESSIONS_A_GROUP_MAX
@@ -196,7 +202,12 @@ class Applier:
         self.comparing: Final = Comparing(self._context, self._tables, self._instances, self._owned)
         """The digests of users' machines."""
         self._execution: Final = Execution(
-            self._context, self._tables, self.session_table, self._histories, self.comparing
+            self._context,
+            self._tables,
+            self.session_table,
+            self._histories,
+            self.comparing,
+            Guard(group, self._context, self._tables, self.comparing),
         )
         self.unsent: Final = UnsentMarks(
             self._execution, self.session_table, self._instances, self._tables, slots
@@ -478,6 +489,7 @@ class Applier:
         if level_of_entry(data) > level_before:
             context.level_carried = level_of_entry(data)
         context.level = context.level_carried or self._levels.former
+        self._histories.level = context.level
         if log_time_ms > self.log_time_ms:
             self.log_time_ms = context.log_time_ms = context.group_time_ms = log_time_ms
         if context.moved is not None:
@@ -614,14 +626,20 @@ class Applier:
         self._timers.arm(self.log_time_ms, HOST_TARGET, _HOST_TIMER.pack(HostTimer.END_SLICE, number))
 
     def _fire(self, record: Fire) -> bytes:
-        fired = written = 0
+        fired = numbered = written = 0
         context = self._context
         context.served_ms = record.served_ms
         is_fixed, count = record.count & FIXED_REVISIONS, record.count & ~FIXED_REVISIONS
-        last_revision = Revision(context.revision + max(count, 1) - 1)
-        timers = self.slots.due(self.log_time_ms, min(count, TIMERS_A_FIRE_MAX))
-        if is_fixed:
-            timers.sort(key=_is_timer_apart)
+        isolates = context.level >= LEVEL_OF_INTERRUPTIONS
+        last_revision = Revision(context.revision + max(2 * count if isolates else count, 1) - 1)
+        count = min(count, TIMERS_A_FIRE_MAX)
+        timers = self.slots.due(self.log_time_ms, count)
+        if is_fixed or isolates:
+            apart = [timer for timer in timers if is_apart(timer.handle)]
+            if apart and isolates and len(timers) == count:  # They must not displace the others.
+                timers = self.slots.due(self.log_time_ms, count, True) + apart
+            elif apart:
+                timers.sort(key=_is_timer_apart)
         rows_max = ROWS_A_FIRE_MAX // 2 if context.level >= LEVEL_OF_LARGE_KEY_SPACES else ROWS_A_FIRE_MAX
         for _, handle, slot in timers:
             if written > rows_max:
@@ -631,17 +649,18 @@ class Applier:
             due = self.slots.fire(slot, handle)
             if due is None:
                 continue
-            if fired:  # Each timer may grant something, and each grant needs its own revision.
-                self._context.revision = Revision(self._context.revision + 1)
             fired += 1
             (slot, primitive_slot, revision, partition), payload = due
             primitive = PrimitiveId(SlotId(primitive_slot), Revision(revision))
-            instance = None
+            instance = None if primitive == HOST_ID else self._instances.find((slot, primitive, partition))
+            is_unnumbered = isolates and is_apart(handle) and is_inert(instance)
+            if not is_unnumbered:
+                if numbered:  # Each timer may grant something, and each grant needs its own revision.
+                    context.revision = Revision(context.revision + 1)
+                numbered += 1
             if primitive == HOST_ID:
-                self._fire_host(payload)
-            else:
-                instance = self._instances.find((slot, primitive, partition))
-            if instance is not None:
+                self._fire_host(payload, is_unnumbered)
+            elif instance is not None:
                 self._execution.run(instance, 0, 0, instance.machine.timer, payload)
             written += self._tables.written()
         if is_fixed:
@@ -650,7 +669,7 @@ class Applier:
         self.timer_rows += self.fired_cost
         return encode_answer(Code.OK, self._context.revision, U32.pack(fired))
 
-    def _fire_host(self, payload: bytes) -> None:
+    def _fire_host(self, payload: bytes, is_unnumbered: bool) -> None:
         kind = payload[0]
         if kind == HostTimer.TRIM:
             self._trim(payload[1], payload[2 : 2 + TARGET.size], payload[2 + TARGET.size :])
@@ -661,7 +680,7 @@ class Applier:
         elif kind == HostTimer.COMPARE:
             self.comparing.timer(payload)
         elif kind in (HostTimer.DROP, HostTimer.DELETION):
-            self._deleting.timer(payload)
+            self._deleting.timer(payload, is_unnumbered)
         elif kind == HostTimer.DRAIN:
             self._draining.timer(payload)
         elif kind == HostTimer.IDLE:
@@ -684,11 +703,11 @@ class Applier:
     def _trim(self, kind: int, target: bytes, until: bytes) -> None:
         slot, primitive_slot, revision, partition = TARGET.unpack(target)
         key = (slot, PrimitiveId(SlotId(primitive_slot), Revision(revision)), partition)
-        if self._instances.find(key) is not None:
-            context = self._context
-            self._histories.trim(
-                self._histories.of(key, target), context.timers, kind, context.log_time_ms, until
-            )
+        instance = self._instances.find(key)
+        if instance is not None:
+            context, history = self._context, self._histories.of(key, target)
+            history.is_of_user = instance.is_compared
+            self._histories.trim(history, context.timers, kind, context.log_time_ms, until)
 
     def _move(self, record: Move) -> bytes:
         moves = self.moves

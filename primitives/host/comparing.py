@@ -5,6 +5,10 @@ Here, a machine is a primitive whose class a user wrote; see ``machine/machine_b
 a timer takes a *checkpoint*: the digest as of that entry. The group's leader logs its checkpoint, and each
 replica compares it with its own when it applies that record. A replica that differs has both digests logged,
 and that entry stops the machine on all replicas. A machine without changes has no timer.
+
+A replica that has *halted* a machine (``guarding.py``) uses the same record, with the reason in place of
+another node's name. So every release stops the machine at that entry. Until then, a special digest marks the
+machine as halted, and each checkpoint asks again, also after a restart or a restore.
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import HOST_TARGET, TARGET, HostTimer
 from quorate.primitives.host.tables import BufferedTable, Tables
-from quorate.primitives.replicated.machine import Result
+from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64, Compare, encode_answer
@@ -36,6 +40,11 @@ too."""
 DUE_MAX: Final = 1024
 FAILURES_MAX: Final = 10
 """Errors that are logged of those in one round."""
+HALTED_TEXT: Final = (
+    "the machine is being stopped, because a call took too much CPU time or a node has --stop-machine; "
+    "`quorate status` has the details. This call may have taken effect on other replicas"
+)
+"""It is a replicated answer, so it lacks the line: each replica may be interrupted in another."""
 
 _STATE: Final = struct.Struct(">B8sQ8s")
 """Flags, digest, log time of the checkpoint and its digest. In the row of a stopped machine, the names and
@@ -49,27 +58,46 @@ _IS_LOGGED: Final = 2
 """A leader has logged the checkpoint."""
 _IS_STOPPED: Final = 4
 _NONE: Final = bytes(8)
+_HALTED: Final = b"\xff" * 8
+"""The digest of a machine that this replica has halted."""
+_REASON: Final = b"reason"
+"""In place of a digest: the name beside it is the reason of a halt."""
+_EARLIER: Final = "a call was interrupted or skipped before a restart or a recovery"
+_DIFFERENT: Final = "its replicas came to different results: "
 _NEW: Final = _STATE.pack(0, _NONE, 0, _NONE)
 _CHECK: Final = bytes((HostTimer.COMPARE, 0))
 _REMIND: Final = bytes((HostTimer.COMPARE, 1))
 
 
 class Stopped(NamedTuple):
-    """A machine that is stopped because its replicas differ."""
+    """A machine that is stopped, because its replicas differ or one has halted it."""
 
     name: str
     kind: str
     """The name of its class."""
     differs: str
-    """Which nodes' replicas differ, such as ``n3 differs from n1``."""
+    """Which nodes' replicas differ, such as ``n3 differs from n1``; or the reason of the halt."""
     at_ms: int
     """The log time of the checkpoint at which they differed."""
+    because: str
+    """The whole reason, for the log."""
 
 
 class Comparing:
     """The digests of a group's machines."""
 
-    __slots__ = ("_context", "_instances", "_owned", "_row", "_tables", "due", "failures", "news", "stopped")
+    __slots__ = (
+        "_context",
+        "_halts",
+        "_instances",
+        "_owned",
+        "_row",
+        "_tables",
+        "due",
+        "failures",
+        "news",
+        "stopped",
+    )
 
     def __init__(
         self, context: HostContext, tables: Tables, instances: Instances, owned: Mapping[int, int]
@@ -80,6 +108,8 @@ class Comparing:
         self._owned: Final = owned
         self._row = _NEW
         """The row of the machine that is executed."""
+        self._halts = False
+        """Whether that machine is to be halted."""
         self.due: Final[list[Compare]] = []
         """The records that this replica wants logged. Its own digest has no name yet. A single one is for the
         group's leader only. Not replicated, like the rest."""
@@ -98,7 +128,7 @@ class Comparing:
     def report(self, instance: Instance, reason: str) -> None:
         """Notes an error of a machine for which no client waits."""
         if len(self.failures) < FAILURES_MAX:
-            self.failures.append(f"the machine {self._name(instance)}: {reason}")
+            self.failures.append(f"the machine {self.name(instance)}: {reason}")
 
     @property
     def alarms(self) -> list[Stopped]:
@@ -111,35 +141,44 @@ class Comparing:
 
     # -- digests -------------------------------------------------------------------------------------------
 
-    def _objection(self, instance: Instance) -> bytes:
+    def objection(self, instance: Instance) -> bytes:
         """Why a stopped machine takes no commands."""
+        if not self._row[0] & _IS_STOPPED:
+            return HALTED_TEXT.encode()
         stopped = self._note(instance, self._row)
         seconds = max(0, self._context.log_time_ms - stopped.at_ms) // 1000
+        digests = unpack(self._row[_STATE.size :])
+        because = _reason(digests)
+        if not because or self._context.level < LEVEL_OF_INTERRUPTIONS:
+            because = _DIFFERENT + differences(digests)
+            because += f". Something in its class {stopped.kind} depends on the node"
         return (
-            f"the machine {stopped.name} was stopped {seconds} s ago, because its replicas came to different "
-            f"results: {stopped.differs}. Something in its class {stopped.kind} depends on the node. Queries "
+            f"the machine {stopped.name} was stopped {seconds} s ago, because {because}. Queries "
             f"still answer: save what you need, correct the class, restart the nodes with it, delete the "
             f"machine (quorate primitive delete {stopped.name}) and create it anew"
         ).encode()
 
-    def apply(
-        self, context: HostContext, instance: Instance, op: int, args: list[Any], body: bytes
-    ) -> Result:
-        """Executes a command, unless the machine is stopped."""
-        if self.is_stopped(instance):
-            return Code.MACHINE_FAILED, self._objection(instance)
-        return instance.machine.apply(context, op, args, body)
-
     def is_stopped(self, instance: Instance) -> bool:
-        """Whether the machine is stopped. Call it before :meth:`add`."""
+        """Whether the machine is stopped or halted. Call it before :meth:`add`."""
         row = self._row = instance.digest or _NEW
-        return row[0] & _IS_STOPPED != 0
+        return not _runs(row)
+
+    def halt(self, instance: Instance, reason: str) -> None:
+        """Asks for a stop of the machine that is executed. :meth:`add` marks it, once the call is undone."""
+        self._halts = True
+        self.report(instance, f"this replica runs no more of its commands, because {reason}")
+        self._want_stop(instance, reason)
+
+    def _want_stop(self, instance: Instance, reason: str) -> None:
+        slot, primitive, partition = instance.key
+        digests = [(reason, _REASON), ("", _HALTED)]
+        self._want(Compare(SlotId(slot), primitive, partition, self._context.log_time_ms, digests))
 
     def add(self, instance: Instance, outcome: bytes) -> None:
         """Adds the changes since the savepoint, and an outcome, to the machine's digest."""
         tables, row = self._tables, self._row
         flags = row[0]
-        if flags & _IS_STOPPED:
+        if not _runs(row):
             return
         parts = [row[_DIGEST_AT:_DIGEST_END], outcome]
         for changed, key, _ in tables.undo:
@@ -148,7 +187,8 @@ class Comparing:
                 if not changed.is_host:  # The host's keys depend on what else the group does.
                     parts.append(key)
                 parts.append(changed.overlay.get(key) or b"")
-        digest = xxh3_64_digest(b"".join(parts))
+        digest = _HALTED if self._halts else xxh3_64_digest(b"".join(parts))
+        self._halts = False
         if not flags & _IS_ARMED:
             self._arm(self._context.log_time_ms + CHECK_MS, _CHECK + instance.target)
             row = bytes((flags | _IS_ARMED,)) + row[1:]
@@ -157,7 +197,10 @@ class Comparing:
 
     def _arm(self, deadline_ms: int, payload: bytes) -> None:
         self._tables.allow_host()
-        self._context.timers.arm_apart(deadline_ms, self._context.revision, HOST_TARGET, payload)
+        if self._context.level >= LEVEL_OF_INTERRUPTIONS:
+            self._context.timers.arm_unnumbered(deadline_ms, HOST_TARGET, payload)
+        else:
+            self._context.timers.arm_apart(deadline_ms, self._context.revision, HOST_TARGET, payload)
 
     # -- checkpoints ---------------------------------------------------------------------------------------
 
@@ -177,6 +220,10 @@ class Comparing:
                 self._arm(self._context.log_time_ms + REMIND_MS, payload)
             return
         flags, digest, at_ms, taken = _STATE.unpack(row)
+        if digest == _HALTED:
+            self._want_stop(instance, _EARLIER)
+            self._arm(self._context.log_time_ms + CHECK_MS, payload)
+            return
         if flags & _IS_LOGGED and digest == taken:
             instance.set_digest(_STATE.pack(_IS_LOGGED, digest, at_ms, taken))
             return
@@ -232,8 +279,9 @@ class Comparing:
         stopped = _STATE.pack(_IS_STOPPED, _NONE, at_ms, _NONE) + pack(digests)
         instance.set_digest(stopped)
         if stopped != row:
-            self.stopped.pop(instance.key, None)
-            self._note(instance, stopped)
+            before = self.stopped.pop(instance.key, None)
+            if self._note(instance, stopped) == before:
+                self.news.pop()
 
     # -- reports -------------------------------------------------------------------------------------------
 
@@ -243,21 +291,37 @@ class Comparing:
         if found is None:
             digests = unpack(row[_STATE.size :])
             found = Stopped(
-                self._name(instance),
+                self.name(instance),
                 instance.config.decode(errors="replace"),
-                differences(digests),
+                _reason(digests) or differences(digests),
                 _STATE.unpack_from(row)[2],
+                _reason(digests) or _DIFFERENT + differences(digests),
             )
             self.stopped[instance.key] = found
             self.news.append(found)
         return found
 
-    def _name(self, instance: Instance) -> str:
+    def name(self, instance: Instance) -> str:
         """The machine's name, after its namespace."""
         slot, primitive, _ = instance.key
         catalog = self._instances.find((slot, CATALOG_ID, 0))
         row = None if catalog is None else catalog.table(IDS).get(U64.pack(primitive.revision))
         return "" if row is None else row.decode().replace("\0", "/").removeprefix("/")
+
+
+def is_inert(instance: Instance | None) -> bool:
+    """Whether a log entry has deleted or stopped the primitive, so that no replica runs its code."""
+    return instance is None or (instance.digest or _NEW)[0] & _IS_STOPPED != 0
+
+
+def _runs(row: bytes) -> bool:
+    return not row[0] & _IS_STOPPED and row[_DIGEST_AT:_DIGEST_END] != _HALTED
+
+
+def _reason(digests: list[list[Any]]) -> str:
+    """The most exact reason for which a replica has halted the machine; empty if none has."""
+    reasons = [(name != _EARLIER, str(name)) for name, digest in digests if digest == _REASON]
+    return max(reasons)[1] if reasons else ""
 
 
 def _digest_at(row: bytes, at_ms: int) -> bytes:

@@ -33,7 +33,7 @@ from quorate.primitives.host.layout import (
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import MovedSlot, Slots
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.levels import LEVEL_OF_HOLDS
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.replicated.machine import CatalogContext, Machine, Result, Table, TableView
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
@@ -217,6 +217,7 @@ class HostContext(CatalogContext):
     def _history(self, instance: Instance) -> History:
         history = instance.history = self._histories.of(instance.key, instance.target)
         history.is_kept = instance.machine.KEEPS_HISTORY
+        history.is_of_user = instance.is_compared
         return history
 
     def emit(
@@ -247,6 +248,14 @@ class HostContext(CatalogContext):
         """Starts a new revision."""
         self._marked, self._number = self.revision, 0
         self._stamp = self.revision.to_bytes(8, "big")
+
+    def events_numbered(self) -> int:
+        """The number of event ids that this revision has used."""
+        return self._number if self.revision == self._marked else 0
+
+    def renumber_events(self, numbered: int) -> None:
+        """Gives back the event ids of a call that is undone, and that got further on other replicas."""
+        self._number = numbered
 
     def answered(self, code: int, text: bytes) -> bytes:
         """Encodes the answer to the current command, or returns :data:`PLAIN`. Raises if it is malformed."""
@@ -460,7 +469,10 @@ class HostContext(CatalogContext):
         if self.level >= LEVEL_OF_HOLDS and self.mark_of(instance) is not None:
             self.set_mark(instance, None)
         self._instances.close(key)
-        self.timers.arm(self.log_time_ms, HOST_TARGET, drop_payload(instance.target))
+        if instance.is_compared and self.level >= LEVEL_OF_INTERRUPTIONS:
+            self.timers.arm_unnumbered(self.log_time_ms, HOST_TARGET, drop_payload(instance.target))
+        else:
+            self.timers.arm(self.log_time_ms, HOST_TARGET, drop_payload(instance.target))
 
     def delete(self, revision: Revision, partitions: int) -> None:
         self.timers.arm(self.log_time_ms, HOST_TARGET, deletion_payload(self.slot, revision, partitions))

@@ -145,14 +145,17 @@ class Deleting:
             if more is FAILED:
                 more = run(catalog, 0, 0, machine.resume, revision, (Code.MACHINE_FAILED, FAILED_TEXT))
 
-    def timer(self, payload: bytes) -> None:
-        """Handles a due timer of a deletion."""
+    def timer(self, payload: bytes, is_unnumbered: bool) -> None:
+        """Handles a due timer of a deletion. ``is_unnumbered``: of a user's state machine."""
         context = self._execution.context
         if payload[0] == HostTimer.DROP:
             following = self._slice(payload)
             if following is not None:
                 self._tables.allow_host()
-                context.timers.arm(context.log_time_ms, HOST_TARGET, following)
+                if is_unnumbered:
+                    context.timers.arm_unnumbered(context.log_time_ms, HOST_TARGET, following)
+                else:
+                    context.timers.arm(context.log_time_ms, HOST_TARGET, following)
         elif self._goes_on(payload):
             context.timers.arm(context.log_time_ms + RETRY_MS, HOST_TARGET, payload)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
+from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instances
@@ -17,11 +18,14 @@ from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.unsent import UnsentMarks
+from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64
 
 STEP_ROWS: Final = 10
 """The minimum cost of a slot or a hold, in rows."""
+HOOK_ROWS: Final = 90
+"""The further cost of a user's state machine. It is fixed, since only some replicas may finish the call."""
 
 _ONE: Final = struct.pack(">I", 1)
 
@@ -76,16 +80,21 @@ class Ending:
         """Calls the state machines of a slot. Returns the rows left of the budget; 0 or less: call it
         again."""
         holdings = self._instances.slot_table(slot, HostTable.HOLDING)
+        isolates = self._execution.context.level >= LEVEL_OF_INTERRUPTIONS
         start = U64.pack(number)
         for key, _ in holdings.scan(start, after(start)):
             _, primitive_slot, revision, partition = HOLDER.unpack(key)
             primitive = PrimitiveId(SlotId(primitive_slot), Revision(revision))
             instance = self._instances.find((slot, primitive, partition))
+            if isolates and is_inert(instance):
+                self._tables.begin()
+                holdings.delete(key)  # It costs nothing, since other replicas may lack it.
+                continue
             done = True
             if instance is not None:
                 ended = instance.machine.session_ended
                 done = self._execution.run(instance, 0, 0, ended, number) is not False
-                left -= self._tables.used()
+                left -= HOOK_ROWS if isolates and instance.is_compared else self._tables.used()
             left -= STEP_ROWS
             self._tables.begin()
             if done:

@@ -12,6 +12,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.comparing import Comparing
 from quorate.primitives.host.context import WAITER, HostContext
+from quorate.primitives.host.guarding import Guard
 from quorate.primitives.host.history import Histories
 from quorate.primitives.host.instances import Instance
 from quorate.primitives.host.sessions import SessionTable
@@ -36,7 +37,7 @@ CLOSING_TEXT: Final = (
 class Execution:
     """Executes methods of state machines in the context of a group."""
 
-    __slots__ = ("_comparing", "_histories", "_sessions", "_tables", "context", "deferred")
+    __slots__ = ("_comparing", "_guard", "_histories", "_sessions", "_tables", "context", "deferred")
 
     def __init__(
         self,
@@ -45,7 +46,9 @@ class Execution:
         sessions: SessionTable,
         histories: Histories,
         comparing: Comparing,
+        guard: Guard,
     ) -> None:
+        self._guard: Final = guard
         self._comparing: Final = comparing
         self.context: Final = context
         self._tables: Final = tables
@@ -61,7 +64,10 @@ class Execution:
         context.begin(instance, session, sequence)
         reason = ""
         try:
-            value = method(context, *args)
+            if instance.is_compared:
+                value = self._guard.hook(context, instance, method, *args)
+            else:
+                value = method(context, *args)
             if self._tables.failure is None:
                 return value
         except (MemoryError, RecursionError):
@@ -79,12 +85,11 @@ class Execution:
     ) -> tuple[int, bytes]:
         """Like :meth:`execute`, for the most frequent case: a state machine's commands."""
         if instance.is_compared:
-            comparing = self._comparing
             code, answer = self.execute(
-                instance, session, sequence, comparing.apply, instance, op, args, body
+                instance, session, sequence, self._guard.apply, instance, op, args, body
             )
             # The text of a refusal may name a line of the module, which differs while nodes are upgraded.
-            comparing.add(instance, answer[ANSWER_HEADER.size :] if code == Code.OK else b"refused")
+            self._comparing.add(instance, answer[ANSWER_HEADER.size :] if code == Code.OK else b"refused")
             return code, answer
         context = self.context
         context.begin(instance, session, sequence)
@@ -174,7 +179,10 @@ class Execution:
         failed = True
         answer = b""
         try:
-            code, result = instance.machine.query(context, op, args, body)
+            if instance.is_compared:
+                code, result = self._guard.query(instance, op, args, body)
+            else:
+                code, result = instance.machine.query(context, op, args, body)
             answer = context.answered(code, result)
             failed = self._tables.failure is not None or code == Code.PENDING
         except (MemoryError, RecursionError):

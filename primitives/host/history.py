@@ -22,6 +22,7 @@ from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer, host_prefix
 from quorate.primitives.host.tables import BufferedTable, Sink, Tables
 from quorate.primitives.host.timers import Timers
+from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.wire.binary import u16_at
 from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX
@@ -111,7 +112,18 @@ def history_prefix(slot: int, primitive: PrimitiveId, partition: int) -> bytes:
 class History:
     """The history of a partition."""
 
-    __slots__ = ("armed", "bytes", "count", "dirty", "floor", "gone", "is_kept", "table", "target")
+    __slots__ = (
+        "armed",
+        "bytes",
+        "count",
+        "dirty",
+        "floor",
+        "gone",
+        "is_kept",
+        "is_of_user",
+        "table",
+        "target",
+    )
 
     def __init__(self, table: BufferedTable, target: bytes, meta: bytes | None) -> None:
         self.table: Final = table
@@ -119,6 +131,8 @@ class History:
         self.floor = _NO_EVENT_ID
         """The id of the last removed event. All later events exist, except values that the command itself
         replaced, if the state machine had them freed. Of the earlier ones those exist that are kept."""
+        self.is_of_user = False
+        """Whether it belongs to a user's state machine, whose replicas may have different events."""
         self.count = self.bytes = self.armed = 0
         if meta is not None:
             self.floor, self.count, self.bytes, self.armed = _META.unpack(meta)
@@ -163,6 +177,7 @@ class Histories:
         "_slice",
         "_tables",
         "collected",
+        "level",
         "watched",
     )
 
@@ -176,6 +191,8 @@ class Histories:
         self._slice: Final = min(TRIM_EVENTS, rows_a_command_max)
         self._kept: dict[bytes, History] = {}
         self._dirty: list[History] = []
+        self.level = 0
+        """The feature level of the current entry."""
         self.watched: set[bytes] = set()
         self.collected: list[tuple[bytes, bytes, bytes]] = []
         """Target, event id and row of each event of the current entry in a watched partition."""
@@ -211,7 +228,11 @@ class Histories:
     def _arm(self, history: History, timers: Timers, kind: int, deadline_ms: int) -> None:
         if not history.armed & kind:
             self._tables.allow_host()
-            timers.arm(deadline_ms, HOST_TARGET, bytes((HostTimer.TRIM, kind)) + history.target)
+            payload = bytes((HostTimer.TRIM, kind)) + history.target
+            if history.is_of_user and self.level >= LEVEL_OF_INTERRUPTIONS:
+                timers.arm_unnumbered(deadline_ms, HOST_TARGET, payload)
+            else:
+                timers.arm(deadline_ms, HOST_TARGET, payload)
             history.armed |= kind
 
     def release(self, history: History, event_id: bytes) -> None:

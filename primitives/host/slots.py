@@ -259,22 +259,24 @@ class Slots:
             heapq.heappop(queue)
         return queue[0][0] if queue else None
 
-    def due(self, log_time_ms: int, count: int) -> list[DueTimer]:
+    def due(self, log_time_ms: int, count: int, skips_apart: bool = False) -> list[DueTimer]:
         """Returns the first ``count`` timers that are due at ``log_time_ms``."""
         found = [
             DueTimer(U64.unpack_from(handle)[0], handle, GROUP_SLOT)
-            for handle in self.timers.due(log_time_ms, count)
+            for handle in self.timers.due(log_time_ms, count, skips_apart)
         ]
         first_ms = self._first_moved_ms() if self.moved else None
         if first_ms is not None and first_ms <= log_time_ms:
             for slot, at_ms in self._firsts.items():
                 if at_ms <= log_time_ms:
-                    found += self._due_in(self.moved[slot], log_time_ms, count)
+                    found += self._due_in(self.moved[slot], log_time_ms, count, skips_apart)
             found.sort()
         return found[:count]
 
-    def _due_in(self, moved: MovedSlot, log_time_ms: int, count: int) -> Iterator[DueTimer]:
-        for handle in moved.timers.due(log_time_ms + moved.offset_ms, count):
+    def _due_in(
+        self, moved: MovedSlot, log_time_ms: int, count: int, skips_apart: bool
+    ) -> Iterator[DueTimer]:
+        for handle in moved.timers.due(log_time_ms + moved.offset_ms, count, skips_apart):
             yield DueTimer(U64.unpack_from(handle)[0] - moved.offset_ms, handle, moved.slot)
 
     def fire(self, slot: int, handle: bytes) -> tuple[tuple[int, int, int, int], bytes] | None:

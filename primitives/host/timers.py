@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from xxhash import xxh3_64_intdigest
+
 from quorate.primitives.host.layout import TARGET, HostTable, host_prefix
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.wire.ids import GROUP_SLOT
@@ -36,7 +38,7 @@ class TimerCount:
 class Timers:
     """The timers of a group, or those of a ``slot`` that came from another one."""
 
-    __slots__ = ("_first", "_first_ms", "_from", "_known", "_table", "_undo", "count")
+    __slots__ = ("_counted_from", "_first", "_first_ms", "_from", "_known", "_table", "_undo", "count")
 
     def __init__(self, tables: Tables, count: TimerCount, slot: int = GROUP_SLOT) -> None:
         self._table: Final = tables.host_table(host_prefix(slot, HostTable.TIMER))
@@ -49,6 +51,8 @@ class Timers:
         """Whether ``_first`` is up to date: the first timer's handle, or None."""
         self._from = b""
         """No timer is before this key, so a scan can start here."""
+        self._counted_from = b""
+        """The same for the timers that are not apart."""
 
     def restore(self, key: bytes, previous: bytes | None) -> None:
         """Undoes the creation of a timer. The table restores its row."""
@@ -78,7 +82,15 @@ class Timers:
         self._note(handle)
         return handle
 
+    def arm_unnumbered(self, deadline_ms: int, target: bytes, payload: bytes) -> None:
+        """Like :meth:`arm_apart`, for the host's work on such a machine. These timers take no revision, so
+        the payload tells them from one another."""
+        handle = _HANDLE.pack(deadline_ms, _APART | xxh3_64_intdigest(payload))
+        self.take(handle, target + payload)
+
     def _note(self, handle: bytes) -> None:
+        if self._counted_from and handle < self._counted_from:
+            self._counted_from = handle
         if handle < self._from:
             self._from = handle
         if self._known and (self._first is None or handle < self._first):
@@ -120,13 +132,26 @@ class Timers:
         """Whether the first timer was made by :meth:`arm_apart`."""
         return self.first_ms() is not None and self._first is not None and is_apart(self._first)
 
-    def due(self, log_time_ms: int, count: int) -> list[bytes]:
+    def due(self, log_time_ms: int, count: int, skips_apart: bool = False) -> list[bytes]:
         """Returns the handles of the first ``count`` timers that are due at ``log_time_ms``."""
         first_ms = self.first_ms()
         if first_ms is None or first_ms > log_time_ms:
             return []
+        if skips_apart:
+            return self._due_counted(_DEADLINE.pack(log_time_ms + 1), count)
         rows = self._table.scan(self._from, _DEADLINE.pack(log_time_ms + 1))
         return [handle for handle, _ in islice(rows, count)]
+
+    def _due_counted(self, end: bytes, count: int) -> list[bytes]:
+        found: list[bytes] = []
+        for handle, _ in self._table.scan(max(self._from, self._counted_from), end):
+            if not found:
+                self._counted_from = handle
+            if not is_apart(handle):
+                found.append(handle)
+                if len(found) == count:
+                    break
+        return found
 
     def remove(self, handle: bytes) -> bytes | None:
         """Removes a due timer. Returns its row, or None if it was disarmed."""

@@ -291,6 +291,10 @@ class Machine:
         for other types."""
         return "", 0
 
+    def place(self, view: View, error: BaseException) -> str:
+        """Where in a user's class an exception arose, as in ``Seats.pay, line 7``."""
+        return self.NAME
+
     def claims(self, view: View) -> Iterator[Claim]:
         """Lists the holds of live sessions, and then the calls that wait, in their order. Nothing for types
         without locks or the like."""

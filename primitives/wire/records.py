@@ -285,7 +285,8 @@ class Unsent(NamedTuple):
 FIXED_REVISIONS: Final = 1 << 15
 """Set in ``Fire.count`` by leaders of groups with machines of users. The record then uses ``count``
 revisions, however many timers fire, and fires those of such machines last. So a machine whose replicas arm
-different timers does not change the revisions of others."""
+different timers does not change the revisions of others. From level 13 on it uses twice as many, since the
+timers of such machines do not count against the others."""
 
 
 class Fire(NamedTuple):

@@ -73,12 +73,13 @@ Transfer = TypedDict(
 - ``refused``: Why a snapshot was refused.
 """
 Alarm = TypedDict("Alarm", {"group": int, "machine": NotRequired[str], "class": str, "differs": str})
-"""One of your [state machines](docs/use/state-machines.md) that is stopped because its replicas differ.
+"""One of your [state machines](docs/use/state-machines.md) that is stopped.
 
 - ``group``: The group's number.
 - ``machine``: The state machine's name. Support bundles omit it.
 - ``class``: Its class.
-- ``differs``: A sentence that says on which nodes it differs.
+- ``differs``: A sentence that says on which nodes it differs, or why else it is stopped, such as the
+  line in which a call was interrupted.
 """
 
 

@@ -55,6 +55,7 @@ from quorate.shards.runtime.process.config import (
 from quorate.shards.runtime.process.faults import keep_running
 from quorate.shards.runtime.process.garbage import collect_garbage
 from quorate.shards.runtime.process.listeners import Endpoint, Listeners, endpoints_of, listening
+from quorate.shards.runtime.process.machine_watchdog import watching_machines
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit, short_pauses
 
 
@@ -98,9 +99,11 @@ async def run_node(
         load_machines(config.machines)
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
+    watching = watching_machines(config.stopped_machines, handles_signals=config.owns_process)
     try:
         with (
             short_pauses() if config.owns_process else nullcontext(),
+            watching if config.machines else nullcontext(),
             platform.open_store(config) as storage,
             closing(platform.network.poller()) as poller,
             _opened_files(config) if prepared is None else nullcontext(prepared) as files,

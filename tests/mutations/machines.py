@@ -72,8 +72,8 @@ def _timers_in_another_order(patch: Patch) -> None:
         if made % 2:
             odd[id(self)] = self
 
-    def backwards(self: Timers, log_time_ms: int, count: int) -> list[bytes]:
-        found = due(self, log_time_ms, count)
+    def backwards(self: Timers, log_time_ms: int, *rest: Any) -> list[bytes]:
+        found = due(self, log_time_ms, *rest)
         return found[::-1] if odd.get(id(self)) is self else found
 
     patch.setattr(Timers, "__init__", counted)
@@ -97,8 +97,8 @@ def _timers_by_ones_own_clock(patch: Patch) -> None:
         made += 1
         ahead[id(self)] = (self, made % 3 * 40)
 
-    def early(self: Timers, log_time_ms: int, count: int) -> list[bytes]:
-        return due(self, log_time_ms + ahead[id(self)][1], count)
+    def early(self: Timers, log_time_ms: int, *rest: Any) -> list[bytes]:
+        return due(self, log_time_ms + ahead[id(self)][1], *rest)
 
     patch.setattr(Timers, "__init__", counted)
     patch.setattr(Timers, "due", early)

@@ -13,7 +13,7 @@ import shutil
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
@@ -33,6 +33,7 @@ from quorate.shards.node.offline.recovering import Remains, Survivor, read_state
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.runtime.process.config import StartError, load_machines
+from quorate.shards.runtime.process.machine_watchdog import watching_machines
 from quorate.shards.runtime.process.siblings import record_recovered_cluster
 from quorate.shards.storage.store.directory import (
     DirectoryRefused,
@@ -74,6 +75,7 @@ def recover(
     database: DatabaseUrl | None = None,
     database_schema: Schema | None = None,
     machine: Annotated[Sequence[str], Parameter(metavar="MODULE", read=str, repeats=True)] = (),
+    stop_machine: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
     lock_wait: SecondsOrZero | None = None,
     yes: Flag = False,
 ) -> int:
@@ -104,6 +106,8 @@ def recover(
     machine
         Module with your own state machines, as for `quorate serve`. The command needs it to apply the rest of
         the logs. May be repeated.
+    stop_machine
+        Stop this state machine for good, as for `quorate serve`. May be repeated.
     lock_wait
         The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
         none holds any. Default: the longest session timeout in the data, or lease of up to 5m; at least 10s.
@@ -115,9 +119,10 @@ def recover(
         sys.path.insert(0, os.getcwd())  # Machines are found where `python` would find them.
     try:
         load_machines(machine)
-        if isinstance(place, Path):
-            return _recover_directory(place, also, yes=yes, lock_wait_s=lock_wait)
-        return _recover_database(*place, yes=yes, lock_wait_s=lock_wait)
+        with watching_machines(stop_machine, handles_signals=False) if machine else nullcontext():
+            if isinstance(place, Path):
+                return _recover_directory(place, also, yes=yes, lock_wait_s=lock_wait)
+            return _recover_database(*place, yes=yes, lock_wait_s=lock_wait)
     except StartError as error:
         raise Failure(str(error)) from None
     except MachineMissing as error:

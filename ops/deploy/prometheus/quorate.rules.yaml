@@ -133,7 +133,7 @@ groups:
         expr: quorate_stopped_machines > 0
         labels: {severity: critical}
         annotations:
-          summary: "a state machine of your own is stopped on {{ $labels.instance }}: its replicas differ"
+          summary: "a state machine of your own is stopped on {{ $labels.instance }}"
           runbook: docs/runbook.md#quoratemachinestopped
       - alert: QuorateReplicasDiffer
         expr: max by (group, node) (max_over_time(quorate_replicas_differ[5m])) > 0

@@ -245,7 +245,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: n1, job: quorate, severity: critical}
             exp_annotations:
-              summary: "a state machine of your own is stopped on n1: its replicas differ"
+              summary: "a state machine of your own is stopped on n1"
               runbook: docs/runbook.md#quoratemachinestopped
   - interval: 1m
     input_series:

@@ -16,6 +16,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code, CommandRefused, MachineMissing, TooLarge
 from quorate.primitives.levels import LEVEL_OF_MACHINES
 from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
+from quorate.primitives.replicated.interruption import shielded
 from quorate.primitives.replicated.machine import Context, Machine, Result, RowsExceeded, View
 from quorate.primitives.types.machine.machine_base import (
     COMMAND,
@@ -25,7 +26,7 @@ from quorate.primitives.types.machine.machine_base import (
     StateMachine,
     kind_of,
 )
-from quorate.primitives.types.machine.machine_loading import CLASSES
+from quorate.primitives.types.machine.machine_loading import CLASSES, SOURCES
 from quorate.primitives.types.machine.machine_sizes import is_memory_short
 from quorate.primitives.types.machine.machine_steps import BrokeRule, begin, caught
 from quorate.primitives.wire.codec import decode_value, encode_value
@@ -62,10 +63,16 @@ class QueryOp:
     ASK: Final = 1
 
 
+@shielded
 def _version(view: View) -> int:
     """The version that the machine runs; 0 before its first call."""
     row = view.view(NAMES).get(VERSION_KEY)
     return 0 if row is None else int(U32.unpack(row)[0])
+
+
+@shielded
+def _set_version(ctx: Context, version: int) -> None:
+    ctx.table(NAMES).put(VERSION_KEY, U32.pack(version))
 
 
 def _class(view: View, version: int) -> type[StateMachine]:
@@ -261,6 +268,11 @@ class MachineMachine(Machine):
     def running(self, view: View) -> tuple[str, int]:
         return view.config.decode(), _version(view)
 
+    def place(self, view: View, error: BaseException) -> str:
+        name = view.config.decode(errors="replace")
+        own = [entry for entry in extract_tb(error.__traceback__) if entry.filename in SOURCES]
+        return f"{name}.{own[0].name}, line {own[-1].lineno}" if own else name
+
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes CALL."""
         if op != Op.CALL:
@@ -278,7 +290,7 @@ class MachineMachine(Machine):
         if unknown is not None:
             return unknown
         if version != old_version:
-            ctx.table(NAMES).put(VERSION_KEY, U32.pack(version))
+            _set_version(ctx, version)
             if old_version:
                 machine = _woken(ctx)
                 try:

@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Final, NoReturn, TypeVar, overload
 
 from quorate.primitives.errors import CommandRefused
 from quorate.primitives.public import publish
+from quorate.primitives.replicated.interruption import shielded
 from quorate.primitives.replicated.machine import Context, Table, TableView, View
 from quorate.primitives.wire.codec import (
     Key,
@@ -61,6 +62,7 @@ class Rows:
 
     __slots__ = ("_machine", "_name", "_number", "_view")
 
+    @shielded
     def __init__(self, machine: StateMachine, name: str) -> None:
         self._machine: Final = machine
         self._view: Final = machine._view
@@ -82,6 +84,7 @@ class Rows:
             names.put(self._name.encode(), bytes((self._number,)))
         return context.table(self._number)
 
+    @shielded
     def get(self, key: Key, default: Any = None) -> Value:
         """Returns the value of ``key``, or ``default``."""
         table = self._read()
@@ -97,14 +100,17 @@ class Rows:
     def __contains__(self, key: Key) -> bool:
         return self.get(key, _MISSING) is not _MISSING
 
+    @shielded
     def __setitem__(self, key: Key, value: Value) -> None:
         self._write().put(encode_exact_key(key), encode_value(value))
 
+    @shielded
     def __delitem__(self, key: Key) -> None:
         if key not in self:
             raise KeyError(key)
         self._write().delete(encode_exact_key(key))
 
+    @shielded
     def pop(self, key: Key, default: Any = None) -> Value:
         """Removes ``key`` and returns its value, or ``default``."""
         found = self.get(key, _MISSING)
@@ -118,6 +124,11 @@ class Rows:
     ) -> Iterator[tuple[Any, Value]]:
         """Yields keys and values with ``start <= key < end`` in the keys' order, or reversed. Do not change
         the table meanwhile."""
+        rows = self._scan(start, end, reverse)
+        while (row := _next_row(rows)) is not None:
+            yield row
+
+    def _scan(self, start: Key | None, end: Key | None, reverse: bool) -> Iterator[tuple[Any, Value]]:
         table = self._read()
         if table is not None:
             first = b"" if start is None else encode_exact_key(start)
@@ -133,6 +144,11 @@ class Rows:
 
 
 _MISSING: Final = object()
+
+
+@shielded
+def _next_row(rows: Iterator[tuple[Any, Value]]) -> tuple[Any, Value] | None:
+    return next(rows, None)
 
 
 class StateTable:
@@ -201,9 +217,10 @@ class StateMachine:
     - ``Fraction(x)``, and ``round`` of a fraction, with an exponent beyond 90 million, and similar powers;
     - ``math.factorial``, ``comb`` and ``perm`` with over 9 million factors.
 
-    Just below the last three limits, a call takes minutes. **Nothing else is stopped**, such as a regular
-    expression that backtracks, ``x in itertools.count()``, or a function passed to ``map``. The node serves
-    nothing while a call runs. Annotations are not enforced, so check each argument's type and size first.
+    A node also interrupts a call after 2 s of CPU time, as in a regular expression that backtracks. A query
+    then fails. **A command or timer stops the machine for good.** Some C code cannot be interrupted, such as
+    ``x in itertools.count()``, and the node serves nothing while a call runs. Annotations are not enforced,
+    so check each argument's type and size first.
 
     <!-- runnable -->
     ```python
@@ -255,15 +272,18 @@ class StateMachine:
         """Whether a session is alive."""
         return self._view.alive(session)
 
+    @shielded
     def hold(self) -> None:
         """Notes that the caller's session holds something, so that :meth:`session_ended` is called when it
         ends. Holds are counted."""
         self._context().hold()
 
+    @shielded
     def unhold(self, session: int) -> None:
         """Undoes one :meth:`hold` of a session."""
         self._context().unhold(session)
 
+    @shielded
     def after(self, seconds: float, method: Callable[..., object], *arguments: Value) -> bytes:
         """Calls a method of this machine after this time, with these arguments. Returns a value for
         :meth:`cancel`, which can be stored."""
@@ -273,11 +293,13 @@ class StateMachine:
         payload = encode_value([name, *arguments])
         return self._context().arm(self.now_ms + to_ttl_ms(seconds, "seconds"), payload)
 
+    @shielded
     def cancel(self, timer: bytes) -> None:
         """Cancels what :meth:`after` returned. Does nothing if that has happened, or for ``b""``."""
         if timer:
             self._context().disarm(timer)
 
+    @shielded
     def emit(self, key: Key, value: Value = None) -> None:
         """Sends an event to all watches of the machine."""
         self._context().emit(EventKind.PUT, encode_exact_key(key), encode_value(value))

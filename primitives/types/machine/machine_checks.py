@@ -321,7 +321,7 @@ class Search:
         if isinstance(node, ast.Global):
             return f"the state of a machine is in its tables, not in the global {node.names[0]}"
         if isinstance(node, ast.Raise) and _error(node) in _ENDINGS:
-            return f"{_error(node)} would end every node: raise quorate.CommandRefused"
+            return f"{_error(node)} is for ending programs: raise quorate.CommandRefused"
         if isinstance(node, (ast.AsyncFunctionDef, ast.Await)):
             return "a machine cannot wait: its methods are plain functions"
         if isinstance(node, ast.Call) and name_of(node.func) in _ORDERING and any(map(_is_set, node.args)):

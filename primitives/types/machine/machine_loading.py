@@ -24,6 +24,8 @@ from quorate.primitives.types.machine.machine_rewriting import counting
 
 CLASSES: Final[dict[tuple[str, int], type[StateMachine]]] = {}
 """The machines that this process can host, by name and version."""
+SOURCES: Final[set[str]] = set()
+"""The paths of their modules."""
 
 
 class BadMachine(Exception):
@@ -124,4 +126,5 @@ def _parsed(path: Path, module: str) -> ast.Module:
         raise BadMachine(f"{path}, line {line_number}: {text}{more}")
     for place, line_number, text in sorted(search.doubts()):
         warnings.warn_explicit(text, UserWarning, str(place), line_number)
+    SOURCES.add(str(path))
     return search.tree

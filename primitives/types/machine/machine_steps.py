@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final
 
+from quorate.primitives.replicated.interruption import RUNNING
 from quorate.primitives.types.machine.machine_numbers import check_power, guarded, searched
 from quorate.primitives.types.machine.machine_sets import each_settled, formatted, ordered, settled, shown
 from quorate.primitives.types.machine.machine_sizes import (
@@ -78,10 +79,13 @@ def begin() -> None:
 
 
 def step() -> None:
-    """Counts a step."""
+    """Counts a step, and checks the time of the call."""
     steps = _current.get()
     if steps is None:
         return
+    call = RUNNING.get()
+    if call is not None:
+        call.check()
     steps.left -= 1
     if steps.left < 0:
         raise BrokeRule(f"more than {STEPS_MAX} steps in one call: do the work in parts, with self.after")

@@ -52,8 +52,8 @@ class Comparisons:
         comparing.due.clear()
         for stopped in comparing.news:
             self._outbox.alarm(
-                f"the machine {stopped.name} of the class {stopped.kind} is stopped, because its replicas "
-                f"came to different results: {stopped.differs}"
+                f"the machine {stopped.name} of the class {stopped.kind} is stopped, "
+                f"because {stopped.because}"
             )
         comparing.news.clear()
         for failure in comparing.failures:

@@ -584,7 +584,7 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     ),
     Family(
         "stopped_machines",
-        "Users' own state machines that are stopped on this node because their replicas differ.",
+        "Users' own state machines that are stopped on this node.",
         lambda now: now.groups.stopped_machines,
         notes="Alert above 0.",
     ),

@@ -23,6 +23,7 @@ def embedded(
     namespace: str = "",
     name: str | None = None,
     machines: Sequence[str] = (),
+    stop_machines: Sequence[str] = (),
     tracing: float | None = None,
 ) -> Client:
     """Runs a single node inside this process, without a network, and returns its client::
@@ -47,6 +48,7 @@ def embedded(
             namespace=namespace,
             name=name,
             machines=machines,
+            stop_machines=stop_machines,
             tracing=tracing,
         )
         block.failed = fail

@@ -35,6 +35,7 @@ from quorate.primitives.wire.succession import after_loss, is_successor
 from quorate.raftgroup.types import NOBODY, Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.router.session.settings import shortest_timeout_ms
 from quorate.router.shardmap import NodeInfo
+from quorate.shards import logs
 from quorate.shards.node.offline.key_leases import longest_ttl_ms
 from quorate.shards.node.offline.ownership import keep_only, slots_after
 from quorate.shards.replica.group.applying import StateSink
@@ -435,6 +436,9 @@ class Survivor:
                 if wants_flush(entry.data) or applier.overlay_bytes > _FLUSH_BYTES:
                     flush()
                 applier.apply(entry.data)
+                for failure in applier.comparing.failures:
+                    logs.log.error(failure)
+                applier.comparing.failures.clear()
             index = entry.index
         if records:
             applier.apply(encode_entry(applier.log_time_ms, records))

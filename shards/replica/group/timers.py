@@ -167,4 +167,4 @@ def next_timer_limit(limit: int, fired: int, rows: int) -> int:
     wrote ``rows`` rows."""
     if rows > ROWS_WANTED:
         return max(1, fired * ROWS_WANTED // rows)
-    return min(2 * limit, TIMERS_MAX) if fired == limit and 2 * rows < ROWS_WANTED else limit
+    return min(2 * limit, TIMERS_MAX) if fired >= limit and 2 * rows < ROWS_WANTED else limit

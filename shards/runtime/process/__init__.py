@@ -5,6 +5,7 @@
 - ``certificate.py``, ``certificate_expiry.py``: the node's certificates, and when they end
 - ``cluster_access.py``: the cluster's state, for tasks beside the node
 - ``audit_file.py``: the file of the audit log
+- ``machine_watchdog.py``: the CPU time of users' state machines
 - ``tuning.py``: garbage collection, and the limit on open files
 - ``usage.py``, ``interpreter.py``: the process's memory and CPU time, and how its Python was built
 """

@@ -144,6 +144,8 @@ class NodeConfig:
     """Address for the gRPC API, which programs in other languages use. Default: none."""
     siblings: frozenset[str] = frozenset()
     """The further nodes that ``serve --processes`` runs beside this one, if it is the first."""
+    stopped_machines: tuple[str, ...] = ()
+    """State machines whose code the node does not run, as ``NAME`` or ``NAME@REVISION``."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,6 +37,7 @@ NOT_IN_REPLICA = {
 NAMED_OTHERWISE = {
     "label": "labels",
     "machine": "machines",
+    "stop_machine": "stop_machines",
     "tls_cert": "tls",
     "tls_key": "tls",
     "tls_ca": "tls",

@@ -198,7 +198,7 @@ def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         ("", "return hash('x')", r"hash\(\) differs"),
         ("n = 0", "global n", "not in the global n"),
         ("", "exit(1)", r"exit\(\) .* reaches outside of the machine"),
-        ("", "raise SystemExit(1)", "SystemExit would end every node: raise quorate.CommandRefused"),
+        ("", "raise SystemExit(1)", "SystemExit is for ending programs: raise quorate.CommandRefused"),
         ("", "found = [id for id in (1, 2)]; return id(found)", r"id\(\) differs"),
         ("", "def inner(id): return id\n    return id(self)", r"id\(\) differs"),
         ("import time", "def inner(time): return time\n    return time.time()", "self.now_ms is"),

@@ -483,7 +483,7 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
                 Reason(
                     "bad",
                     f"The machine {alarm['machine']!r} is stopped on {node['name']}.",
-                    "Its replicas differ.",
+                    f"The reason: {alarm['differs']}.",
                     "nodes",
                     names_data=True,
                 )

@@ -1,0 +1,116 @@
+"""Runs all code of users' state machines, so that a bad call harms only its own state machine.
+
+An exception of any class fails its call, in the same way on every replica. CPU time is different: one replica
+may finish a call that another interrupts. So a replica that interrupts a command or timer undoes it, and
+*halts* the state machine: it runs no more of them, and asks the leader to log a stop (``comparing.py``).
+
+Replicas may then differ in that state machine's rows, events, timers and holds, until it is deleted. These
+must not affect anything else. So its timers are *apart* (``timers.py``), and once it is stopped, they take no
+revisions, and its holds take no share of a slice (``ending.py``).
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.host.comparing import HALTED_TEXT, Comparing
+from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.instances import Instance
+from quorate.primitives.host.tables import Tables
+from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
+from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
+from quorate.primitives.replicated.machine import Result, RowsExceeded
+
+
+class CallFailed(Exception):
+    """A call ended without a result. The text is for its caller."""
+
+
+class Guard:
+    """Calls the users' state machines of a group. The caller sets the savepoint, and undoes a failed call."""
+
+    __slots__ = ("_comparing", "_context", "_group", "_tables")
+
+    def __init__(self, group: int, context: HostContext, tables: Tables, comparing: Comparing) -> None:
+        self._tables: Final = tables
+        self._group: Final = group
+        self._context: Final = context
+        self._comparing: Final = comparing
+
+    def apply(
+        self, context: HostContext, instance: Instance, op: int, args: list[Any], body: bytes
+    ) -> Result:
+        """Executes a command, unless the state machine is stopped."""
+        if self._comparing.is_stopped(instance):
+            return Code.MACHINE_FAILED, self._comparing.objection(instance)
+        return self._answer(instance, partial(instance.machine.apply, context, op, args, body), False)
+
+    def query(self, instance: Instance, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers a query."""
+        return self._answer(instance, partial(instance.machine.query, self._context, op, args, body), True)
+
+    def hook(self, context: HostContext, instance: Instance, method: Any, *args: Any) -> Any:
+        """Calls a method for which no client waits. Raises :class:`CallFailed`, or the method's error."""
+        return self._run(instance, partial(method, context, *args), False)
+
+    def _answer(self, instance: Instance, function: Any, is_query: bool) -> Result:
+        try:
+            code, text = self._run(instance, function, is_query)
+        except CallFailed as failed:
+            return Code.MACHINE_FAILED, str(failed).encode(errors="replace")
+        return code, text
+
+    def _run(self, instance: Instance, function: Any, is_query: bool) -> Any:
+        """Runs a call, and turns an exception such as SystemExit into :class:`CallFailed`.
+
+        The program around an embedded node may have raised it in a signal handler, and must then get it. A
+        state machine is deterministic, so the exception is its own only if a second run raises it again."""
+        context, watchdog = self._context, WATCHDOG.get()
+        value, error = self._attempt(instance, function, is_query)
+        if error is None:
+            return value
+        may_be_foreign = watchdog is None or watchdog.shares_signals
+        if may_be_foreign and type(self._attempt(instance, function, is_query)[1]) is not type(error):
+            raise error
+        raise CallFailed(f"{type(error).__name__} in {instance.machine.place(context, error)}")
+
+    def _attempt(self, instance: Instance, function: Any, is_query: bool) -> tuple[Any, BaseException | None]:
+        """Returns the result of a call, or an exception of it that would end the node."""
+        context, watchdog = self._context, WATCHDOG.get()
+        events = context.events_numbered()
+        try:
+            if watchdog is None:
+                return function(), None
+            name, kind = self._comparing.name(instance), instance.config.decode(errors="replace")
+            call = Call(name, kind, self._group, context.revision, context.group_time_ms)
+            call.is_query = is_query
+            call.is_limited = is_query or context.level >= LEVEL_OF_INTERRUPTIONS
+            if not watchdog.forbids(call, instance.key[1].revision):
+                return watchdog.run(call, function), None
+            reason = "a node was started with --stop-machine"
+        except Interrupted as interruption:
+            reason = f"too much CPU time was spent in {instance.machine.place(context, interruption)}"
+        except BaseException as error:
+            if isinstance(error, (Exception, InvariantViolation)) and not isinstance(error, RecursionError):
+                raise
+            if not is_query:
+                self._rewind(instance, events)
+            return None, error
+        if is_query:
+            text = f"a query failed, because {reason}"
+            self._comparing.report(instance, text)
+            raise CallFailed(text)
+        self._rewind(instance, events)
+        self._comparing.halt(instance, reason)
+        raise CallFailed(HALTED_TEXT)
+
+    def _rewind(self, instance: Instance, events: int) -> None:
+        """Undoes a call, with its counts of rows and events, so that nothing shows how far it came."""
+        context, failure = self._context, self._tables.failure
+        if failure is not None and not isinstance(failure, RowsExceeded):
+            raise failure
+        context.rollback()
+        context.begin(instance, context.session, context.sequence)
+        context.renumber_events(events)

@@ -1,0 +1,84 @@
+"""Interrupts a call of a user's state machine, but never inside the host's tables.
+
+State machines have no clock, so a node gives them a :class:`Watchdog`. Without one, as in the simulator, no
+call is interrupted. ``host/guarding.py`` decides what follows from an interruption.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import wraps
+from typing import Any, Final, ParamSpec, Protocol, TypeVar
+
+_Arguments = ParamSpec("_Arguments")
+_Result = TypeVar("_Result")
+
+
+class Interrupted(BaseException):
+    """Unwinds a call that has used up its CPU time. The call fails even if its code catches this."""
+
+
+class Call:
+    """One command, query, timer or hook of a user's state machine."""
+
+    def __init__(self, name: str, kind: str, group: int, revision: int, log_time_ms: int) -> None:
+        self.name = name
+        """The state machine's name, after its namespace."""
+        self.kind = kind
+        self.group = group
+        self.revision = revision
+        self.log_time_ms = log_time_ms
+        self.is_query = False
+        self.is_limited = True
+        """Whether the watchdog may interrupt it."""
+        self.is_shielded = True
+        """Whether the host's code runs, which an exception could leave half done."""
+        self.is_late: Callable[[], bool] = bool
+        """Returns whether its time is up. The watchdog sets it."""
+        self.interruption: Interrupted | None = None
+        """The first one, whose traceback has the slow line."""
+
+    def check(self) -> None:
+        """Raises :class:`Interrupted` if the time is up, unless the host's code runs."""
+        if not self.is_shielded and self.is_late():
+            error = Interrupted()
+            self.interruption = self.interruption or error
+            raise error
+
+
+class Watchdog(Protocol):
+    """Limits the CPU time of a node's calls."""
+
+    shares_signals: bool
+    """Whether a signal handler of the program may raise an exception in a call, as Ctrl-C does."""
+
+    def forbids(self, call: Call, created: int) -> bool:
+        """Whether an operator has stopped the state machine, which was created at this revision."""
+
+    def run(self, call: Call, function: Callable[[], Any]) -> Any:
+        """Calls ``function``. Raises :class:`Interrupted` if it took too long, however it ended."""
+
+
+WATCHDOG: Final[ContextVar[Watchdog | None]] = ContextVar("watchdog", default=None)
+"""The watchdog of the node to which this task belongs."""
+RUNNING: Final[ContextVar[Call | None]] = ContextVar("running", default=None)
+"""The call that the watchdog is running."""
+
+
+def shielded(function: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
+    """Marks a function that uses the host's tables. An interruption comes before or after it."""
+
+    @wraps(function)
+    def whole(*arguments: _Arguments.args, **keywords: _Arguments.kwargs) -> _Result:
+        call = RUNNING.get()
+        if call is None or call.is_shielded:
+            return function(*arguments, **keywords)
+        call.check()
+        call.is_shielded = True
+        try:
+            return function(*arguments, **keywords)
+        finally:
+            call.is_shielded = False
+
+    return whole

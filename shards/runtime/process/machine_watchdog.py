@@ -1,0 +1,168 @@
+"""Limits the CPU time of users' state machines, and names the calls that it cannot interrupt.
+
+A call checks its time at each counted step and table access. On the main thread, a signal checks it as well,
+which also reaches libraries and regular expressions. Only the thread's own CPU time counts, so a paused or
+starved node interrupts nothing.
+
+A thread logs a call that still goes on. But C code may keep the interpreter's lock, and then only
+``faulthandler`` can write. It prints nothing but stacks, so each call runs below a line of code whose file
+name says how to stop the state machine.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import math
+import shlex
+import signal
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from time import monotonic, thread_time
+from typing import Any, Final
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.replicated.interruption import RUNNING, WATCHDOG, Call, Interrupted
+from quorate.shards.logs import log
+
+CALL_S: Final = 2.0
+"""CPU time of one call."""
+SLOW_S: Final = 0.5
+"""A longer call is slow, and adds to the debt of its class. A command always gets this much time."""
+DEBT_S: Final = 3.0
+"""CPU time that a burst of slow calls shares. Locks with the default timeout outlast it."""
+QUERY_MIN_S: Final = 0.05
+QUERY_DEBT_MAX_S: Final = 4.0
+"""Up to this debt, a query gets at least ``QUERY_MIN_S``. Above it, queries fail at once."""
+STUCK_S: Final = 5.0
+"""After this time, the log names a call."""
+_REPEAT_S: Final = 0.05
+"""Interval of the signal, once a call's time is up."""
+_LOOKS: Final = 5
+"""The thread sees a call this often before it logs it. A pause of the process counts only once."""
+_STDERR: Final = 2
+_CALLING: Final = compile("function()", "", "eval")
+
+
+@contextmanager
+def watching_machines(stopped: Iterable[str], *, handles_signals: bool) -> Iterator[None]:
+    """Watches the calls of this task, and of those that it starts. ``stopped``: the values of
+    ``--stop-machine``. ``handles_signals``: no signal raises an exception in this process."""
+    watchdog, ended = _Watchdog(stopped, handles_signals), threading.Event()
+    thread = threading.Thread(target=watchdog.log_stuck, args=(ended,), name="quorate watchdog", daemon=True)
+    thread.start()
+    token = WATCHDOG.set(watchdog)
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()
+        WATCHDOG.reset(token)
+
+
+class _Watchdog:
+    """See ``interruption.Watchdog``."""
+
+    def __init__(self, stopped: Iterable[str], handles_signals: bool) -> None:
+        is_main = threading.current_thread() is threading.main_thread()
+        self.shares_signals = is_main and not handles_signals
+        self._stopped: Final = dict(map(_name_and_revision, stopped))
+        self._running: Call | None = None
+        self._debts: Final[dict[tuple[str, int | None], tuple[float, float]]] = {}
+        """By class, and for commands by group: the debt, and the ``_repaid_s`` at which it was noted."""
+        # The handlers stay, since other nodes of this process may need them. Only calls set the timers.
+        self._interrupts: Final = is_main and _is_free(signal.SIGVTALRM, signal.ITIMER_VIRTUAL)
+        if self._interrupts:
+            signal.signal(signal.SIGVTALRM, _interrupt)
+        self._dumps: Final = _is_free(signal.SIGPROF, signal.ITIMER_PROF)
+        if self._dumps:
+            faulthandler.register(signal.SIGPROF, _STDERR, all_threads=not is_main)
+
+    def forbids(self, call: Call, created: int) -> bool:
+        revision = self._stopped.get(call.name)
+        return revision is not None and (not revision or created <= revision <= call.revision)
+
+    def run(self, call: Call, function: Callable[[], Any]) -> Any:
+        key = (call.kind, None if call.is_query else call.group)
+        debt_s = 0.0
+        if noted := self._debts.get(key):
+            debt_s = max(0.0, noted[0] - max(0.0, _repaid_s(call) - noted[1]))
+        if call.is_query and debt_s > QUERY_DEBT_MAX_S:
+            raise Interrupted
+        least_s = QUERY_MIN_S if call.is_query else SLOW_S
+        limit_s = min(CALL_S, max(least_s, DEBT_S - debt_s)) if call.is_limited else math.inf
+        earliest, began = monotonic() + limit_s, thread_time()
+        call.is_late = lambda: monotonic() >= earliest and thread_time() - began >= limit_s  # Cheaper first.
+        value: Any = None
+        token, self._running = RUNNING.set(call), call
+        try:
+            self._set_timers(limit_s if call.is_limited else 0, STUCK_S)
+            value = _unshielded(call, function)
+        except BaseException as error:
+            if isinstance(error, InvariantViolation) or not call.is_late():
+                raise
+        finally:
+            RUNNING.reset(token)
+            self._running = None
+            self._set_timers(0, 0)
+            used_s = thread_time() - began
+            if call.is_limited and used_s >= min(SLOW_S, limit_s):
+                self._debts[key] = (debt_s + min(used_s, CALL_S), _repaid_s(call))
+        if used_s >= limit_s:
+            raise call.interruption or Interrupted()
+        return value
+
+    def _set_timers(self, interrupt_s: float, dump_s: float) -> None:
+        if self._interrupts:
+            signal.setitimer(signal.ITIMER_VIRTUAL, interrupt_s)
+        if self._dumps:
+            signal.setitimer(signal.ITIMER_PROF, dump_s, _LOOKS * dump_s)
+
+    def log_stuck(self, ended: threading.Event) -> None:
+        """Logs each call that goes on for ``STUCK_S``, even if it uses no CPU. Runs in its own thread."""
+        seen: Call | None = None
+        looks = 0
+        while not ended.wait(STUCK_S / _LOOKS):
+            call = self._running
+            seen, looks = call, looks + 1 if call is seen else 0
+            if call is not None and looks == _LOOKS:
+                log.error(_advice(call))
+
+
+def _unshielded(call: Call, function: Callable[[], Any]) -> Any:
+    code = _CALLING.replace(co_filename=f"<{_advice(call)}>")
+    try:
+        call.is_shielded = False
+        return eval(code, {"function": function})
+    finally:
+        call.is_shielded = True
+
+
+def _advice(call: Call) -> str:
+    flag = shlex.quote(f"{call.name}@{call.revision}")
+    what = "query" if call.is_query else "call"
+    return f"a {what} of the class {call.kind} runs; if it never ends, restart with --stop-machine {flag}"
+
+
+def _repaid_s(call: Call) -> float:
+    """The clock by which debts shrink. For commands it is the log's, so a replica that catches up sees no
+    burst. For queries it runs at half speed, so slow ones get a third of the node's time."""
+    return monotonic() / 2 if call.is_query else call.log_time_ms / 1000
+
+
+def _interrupt(*_: object) -> None:
+    call = RUNNING.get()
+    if call is not None:
+        signal.setitimer(signal.ITIMER_VIRTUAL, _REPEAT_S)
+        call.check()
+
+
+def _is_free(number: int, timer: int) -> bool:
+    """Whether no other part of the program, such as a profiler, uses this signal or its timer."""
+    is_unhandled = signal.getsignal(number) in (signal.SIG_DFL, signal.SIG_IGN, _interrupt)
+    return is_unhandled and not any(signal.getitimer(timer))
+
+
+def _name_and_revision(text: str) -> tuple[str, int]:
+    name, _, revision = text.rpartition("@")
+    return (name, int(revision)) if name and revision.isdecimal() else (text, 0)

@@ -1,0 +1,288 @@
+"""A bad call of a user's state machine harms only that state machine."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from queue import SimpleQueue
+from types import SimpleNamespace
+from typing import Final
+
+import pytest
+
+import quorate
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.comparing import CHECK_MS
+from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
+from quorate.primitives.replicated.interruption import shielded
+from quorate.primitives.types.machine.machine import MachineMachine, QueryOp
+from quorate.primitives.types.machine.machine_loading import register
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import CATALOG_ID
+from quorate.primitives.wire.records import Answer, Type, encode_entry
+from quorate.shards.runtime.process import machine_watchdog
+from quorate.shards.runtime.process.machine_watchdog import watching_machines
+from tests.helpers.local_group import Group, Session
+from tests.unit.primitives.test_comparing import HERE, NODES, Called, Replicas
+
+LIBRARY: Final[list[Callable[[], object]]] = [bool]
+"""The code that the state machine calls."""
+
+
+class Risky(quorate.StateMachine):
+    """Changes everything that it can, and then calls a library."""
+
+    rows = quorate.StateTable()
+
+    @quorate.command
+    def fill(self, count: int) -> None:
+        for number in range(count):
+            self.rows[f"filled {number}"] = number
+
+    @quorate.command
+    def work(self, timers: int = 0) -> None:
+        self.rows["worked"] = True
+        self.emit("worked")
+        for number in range(timers):
+            self.rows[number] = self.after(0.5, self.fill, 1)
+        LIBRARY[0]()
+
+    @quorate.command
+    def prepare(self, how: str) -> None:
+        if how == "timer":
+            self.after(0.001, self.work)
+        else:
+            self.hold()
+
+    def session_ended(self, session: int) -> None:
+        self.work()
+
+    @quorate.query
+    def look(self) -> None:
+        LIBRARY[0]()
+
+    @quorate.query
+    def worked(self) -> bool:
+        return "worked" in self.rows
+
+
+class Clock:
+    """CPU time and real time, which pass only when a test says so."""
+
+    def __init__(self) -> None:
+        self.cpu_s = self.idle_s = 0.0
+
+    def compute(self, seconds: float = 2.0) -> None:
+        self.cpu_s += seconds
+        signal.raise_signal(signal.SIGVTALRM)
+
+
+@pytest.fixture(autouse=True)
+def watched() -> Iterator[None]:
+    register(Risky)
+    with watching_machines((), handles_signals=False):
+        yield
+    LIBRARY[0] = bool
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    clock = Clock()
+    monkeypatch.setattr(machine_watchdog, "thread_time", lambda: clock.cpu_s)
+    monkeypatch.setattr(machine_watchdog, "monotonic", lambda: clock.cpu_s + clock.idle_s)
+    return clock
+
+
+def risky(group: Group, name: str = "risky") -> Called:
+    machine = Called(Session(group), name, "Risky")
+    assert machine.call("fill", 1).code == Code.OK
+    return machine
+
+
+def look(machine: Called) -> Answer:
+    where = (machine.slot, machine.primitive, 0, MachineMachine.TYPE)
+    return machine.session.group.query(*where, QueryOp.ASK, ["Risky", 1, "look"], encode_value([]))
+
+
+def work(group: Group, how: str) -> None:
+    """Runs ``Risky.work`` as a command, in a timer, or at the end of a session."""
+    machine = risky(group)
+    if how == "command":
+        assert machine.call("work").code == Code.MACHINE_FAILED
+    else:
+        machine.call("prepare", how)
+        machine.session.expire()
+        group.advance(1)
+
+
+def differing_rows(group: Replicas) -> list[tuple[bytes, bytes]]:
+    return sorted({row for other in group.others for row in other.state().items() ^ group.state().items()})
+
+
+@pytest.mark.parametrize("how", ["command", "timer", "session"])
+@pytest.mark.parametrize("kind", [SystemExit, KeyboardInterrupt, GeneratorExit, asyncio.CancelledError])
+def test_an_exception_of_any_class_fails_only_its_call(kind: type[BaseException], how: str) -> None:
+    def fail() -> None:
+        raise kind
+
+    LIBRARY[0] = fail
+    group = Replicas()
+    work(group, how)
+    group.advance(2 * CHECK_MS)
+    machine = risky(group)
+    assert look(machine).result.decode().startswith(f"{kind.__name__} in Risky.look, line ")
+    assert not machine.ask("worked")
+    assert not differing_rows(group)
+
+
+def test_an_exception_from_a_signal_handler_reaches_the_program() -> None:
+    def exit_once() -> None:
+        LIBRARY[0] = bool
+        sys.exit(3)
+
+    LIBRARY[0] = exit_once
+    with pytest.raises(SystemExit):
+        risky(Group()).call("work")
+
+
+@pytest.mark.parametrize("how", ["command", "timer", "session"])
+@pytest.mark.parametrize("caught", [(), (BaseException,)])
+def test_a_slow_call_is_undone_and_stops_its_machine_even_if_it_catches_the_interruption(
+    clock: Clock, how: str, caught: tuple[type[BaseException], ...]
+) -> None:
+    def compute() -> None:
+        with suppress(*caught):
+            clock.compute()
+
+    LIBRARY[0] = compute
+    group = Replicas()
+    work(group, how)
+    assert len(group.alarms) == len(NODES)
+    machine = Called(Session(group), "risky", "Risky")
+    assert re.search(rb"too much CPU time was spent in Risky\.\w+, line", machine.call("fill", 1).result)
+    assert not machine.ask("worked")
+    risky(group, "another")
+    assert not differing_rows(group)
+
+
+@pytest.mark.parametrize("slow", [("n1",), ("n3",), ("n2", "n3")])
+@pytest.mark.parametrize("timers", [3, 300])
+def test_a_call_that_only_some_replicas_finish_affects_nothing_else(
+    clock: Clock, slow: tuple[str, ...], timers: int
+) -> None:
+    LIBRARY[0] = lambda: HERE[0] in slow and clock.compute()
+    group = Replicas()
+    machine = risky(group)
+    machine.call("fill", 997)  # The rows of the next call make the deletion take another slice.
+    machine.call("work", timers)
+    group.now_ms += 600
+    for step in range(12):
+        passing = Session(group)
+        steady = Called(passing, "steady", "Steady")
+        assert steady.call("remember").code == Code.OK
+        passing.expire()
+        group.settle()
+        assert not any(applier.session_table.ending for applier in group.appliers)
+        if step == 6:
+            assert [len(applier.comparing.alarms) for applier in group.appliers] == [1, 1, 1]
+            name = ["", "risky", MachineMachine.TYPE]
+            machine.session.send(machine.slot, CATALOG_ID, 0, Type.CATALOG, CatalogOp.DELETE, name)
+        group.advance(100 if step < 4 else 1000)
+        assert len({applier.revision for applier in group.appliers}) == 1
+    machine.session.expire()  # The group keeps its answers.
+    group.advance(24 * 3600 * 1000)
+    assert not differing_rows(group)
+
+
+def test_a_halt_outlasts_a_restart_before_the_stop_is_logged(clock: Clock) -> None:
+    LIBRARY[0] = clock.compute
+    group = Group()
+    machine = risky(group)
+    machine.call("work")
+    group.reload()
+    assert machine.call("fill", 1).code == Code.MACHINE_FAILED
+    group.advance(CHECK_MS)
+    (wanted,) = group.applier.comparing.due
+    group.applier.comparing.compare(wanted)
+    assert "before a restart" in group.applier.comparing.alarms[0].because
+
+
+def test_below_its_level_only_queries_are_interrupted(clock: Clock) -> None:
+    LIBRARY[0] = clock.compute
+    group = Group()
+    group.applier.apply(encode_entry(0, [], LEVEL_OF_INTERRUPTIONS - 1))
+    machine = risky(group)
+    assert machine.call("work").code == Code.OK
+    assert look(machine).code == Code.MACHINE_FAILED
+
+
+def test_a_pause_interrupts_nothing(clock: Clock) -> None:
+    def pause() -> None:
+        clock.idle_s += 60
+        clock.compute(0)
+
+    LIBRARY[0] = pause
+    assert risky(Group()).call("work").code == Code.OK
+
+
+def test_the_host_finishes_its_work_before_an_interruption(clock: Clock) -> None:
+    done = []
+
+    @shielded
+    def write() -> None:
+        clock.compute()
+        done.append(True)
+
+    LIBRARY[0] = lambda: [write(), write()]
+    assert risky(Group()).call("work").code == Code.MACHINE_FAILED
+    assert done == [True]
+
+
+def test_slow_commands_share_their_time_only_in_a_burst(clock: Clock) -> None:
+    LIBRARY[0] = lambda: clock.compute(1.25)
+    group = Group()
+    machine = risky(group)
+    for _ in range(5):
+        assert machine.call("work").code == Code.OK
+        group.advance(1250)
+    assert [machine.call("work").code for _ in range(3)] == [Code.OK, Code.OK, Code.MACHINE_FAILED]
+
+
+def test_many_slow_queries_take_bounded_time_and_stop_nothing(clock: Clock) -> None:
+    LIBRARY[0] = lambda: [clock.compute(1 / 64) for _ in range(1000)]
+    machine = risky(Group())
+    assert b"Risky.look, line" in look(machine).result
+    assert machine.ask("worked") is False
+    assert {look(machine).code for _ in range(200)} == {Code.MACHINE_FAILED}
+    assert clock.cpu_s < 5
+    clock.idle_s += 1
+    assert machine.ask("worked") is False
+    assert machine.call("fill", 1).code == Code.OK
+
+
+def test_an_operator_stops_a_machine_from_a_revision_on_but_not_its_successor() -> None:
+    group = Replicas()
+    machine = risky(group)
+    with watching_machines([f"risky@{group.applier.revision + 2}"], handles_signals=True):
+        assert [machine.call("work").code for _ in range(2)] == [Code.OK, Code.MACHINE_FAILED]
+        assert group.alarms == ["a node was started with --stop-machine"] * 3
+        assert not differing_rows(group)
+        name = ["", "risky", MachineMachine.TYPE]
+        machine.session.send(machine.slot, CATALOG_ID, 0, Type.CATALOG, CatalogOp.DELETE, name)
+        risky(group)
+
+
+def test_the_log_names_a_call_that_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    lines: SimpleQueue[str] = SimpleQueue()
+    monkeypatch.setattr(machine_watchdog, "STUCK_S", 0.25)
+    monkeypatch.setattr(machine_watchdog, "log", SimpleNamespace(error=lines.put))
+    LIBRARY[0] = lambda: lines.put(lines.get())
+    machine = risky(Group())
+    with watching_machines((), handles_signals=True):
+        revision = machine.call("work").revision
+    assert lines.get().endswith(f"--stop-machine risky@{revision}")
