@@ -22,7 +22,7 @@ from quorate.ops.cli.values import show_seconds
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
 from quorate.router.lineage import successor_id
-from quorate.shards.node.offline.recovering import NUMBERS_SKIPPED, Survivor
+from quorate.shards.node.offline.recovering import Survivor
 from quorate.shards.node.offline.restoring import Restored, Wishes
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, StoreFull
 from quorate.shards.replica.system.orderings import RAFT
@@ -51,8 +51,6 @@ PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
 """A journal that gets no record for this time has no active process."""
 _PAUSE_S: Final = 0.01
-_NUMBERS_A_MS: Final = 1 << 14
-"""More than one generator or queue hands out."""
 _OVERTAKEN: Final = re.compile(r"does not end with the record|journal\w*_pkey")
 """The errors of an append behind another writer's, and at the same time as it."""
 
@@ -111,7 +109,7 @@ def restore(
         store, store_id = place.new_store(), secrets.token_bytes(16)
         wishes = Wishes(groups, ordering=RAFT)  # The number of replicas stays, for the way back to Raft.
         try:
-            summary, restored, admission = fill(path, store, NODE_NAME, store_id, wishes)
+            summary, restored, admission = fill(path, store, NODE_NAME, store_id, wishes, lock_wait_s)
         except (BackupDamaged, StoreFailed):
             notice(f"the schema {schema} waits for another restore; to free it, run {journal.removal}")
             raise
@@ -167,9 +165,8 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wai
             latest = report.cluster if is_successor(report.cluster, latest) else latest
         now_s = time.time()
         cluster = successor_id(latest, int(now_s * 1000))
-        # The same dump may have been restored before, and its ids handed out.
-        skipped = NUMBERS_SKIPPED + look.head_age_ms * _NUMBERS_A_MS
-        survivor.recover(cluster, now_s, skipped=skipped)
+        survivor.recover(cluster, now_s)
+        survivor.revoke_leases(lock_wait_s)
         known = cache.identity
         if known.admission is not None:
             admission = decode_admission(known.admission)._replace(cluster_id=cluster)

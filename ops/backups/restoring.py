@@ -182,7 +182,7 @@ def restore(
         directory = StoreDirectory.open(data, name)
     try:
         directory.mark_unfinished(restores=True)
-        summary, restored = _restore(path, directory, wishes)
+        summary, restored = _restore(path, directory, wishes, lock_wait_s)
         locks.outlast(restored.lease_ms)
         directory.mark_finished()
     except BaseException as error:
@@ -199,9 +199,13 @@ def restore(
     return summary, restored
 
 
-def _restore(path: Path, directory: StoreDirectory, wishes: Wishes) -> tuple[Summary, Restored]:
+def _restore(
+    path: Path, directory: StoreDirectory, wishes: Wishes, lock_wait_s: float | None
+) -> tuple[Summary, Restored]:
     with closing(RocksStore.open(directory, OFFLINE)) as store:
-        summary, restored, admission = fill(path, store, directory.name, directory.store_id, wishes)
+        summary, restored, admission = fill(
+            path, store, directory.name, directory.store_id, wishes, lock_wait_s
+        )
         store.sync()
     directory.raise_level(LEVEL)
     directory.record_admission(admission)
@@ -209,7 +213,7 @@ def _restore(path: Path, directory: StoreDirectory, wishes: Wishes) -> tuple[Sum
 
 
 def fill(
-    path: Path, store: RocksStore, name: str, store_id: bytes, wishes: Wishes
+    path: Path, store: RocksStore, name: str, store_id: bytes, wishes: Wishes, lock_wait_s: float | None
 ) -> tuple[Summary, Restored, bytes]:
     """Fills an empty store from a backup, for the node ``name``. Also returns the node's admission to its
     cluster. Raises :class:`BackupDamaged`, :class:`StoreDamaged` and :class:`StoreFailed`."""
@@ -224,9 +228,7 @@ def fill(
     summary = reading.summary()
     now_s = time.time()
     cluster_id = successor_id(bytes.fromhex(summary.cluster), int(now_s * 1000))
-    restored = restoring.finish(
-        name, store_id, cluster_id, saved_s=float(summary.time), now_s=now_s, wishes=wishes
-    )
+    restored = restoring.finish(name, store_id, cluster_id, now_s, wishes, lock_wait_s)
     info = NodeInfo(NodeId(restored.node), name, "", "", store_id)
     return summary, restored, sole_admission(restored.cluster_id, info, ReplicaId(restored.replica))
 

@@ -472,6 +472,22 @@ class Applier:
         """Goes on with revisions above ``revision``, as a new incarnation or a new partition does."""
         self._context.revision = Revision(max(self._context.revision, revision))
 
+    def run_offline(self, target: bytes, method: Any, argument: int) -> bool:
+        """Calls ``method(context, argument)`` for a partition, also a frozen one, at the next revision.
+        Returns whether it succeeded. No log has the call, so this must be the group's only replica."""
+        slot, primitive_slot, revision, partition = TARGET.unpack(target)
+        primitive = PrimitiveId(SlotId(primitive_slot), Revision(revision))
+        instance = self._instances.find((slot, primitive, partition))
+        if instance is None:  # It was draining, and an earlier call has ended its last hold.
+            return True
+        context = self._context
+        context.level = context.level_carried or self._levels.former
+        context.revision = Revision(context.revision + 1)
+        result = self._execution.run(instance, 0, 0, method, argument)
+        if context.draining:
+            self._draining.finish()
+        return result is not FAILED
+
     def apply(self, data: bytes, records: Sequence[Record] | None = None) -> Applied:
         """Applies the data of an entry. ``records`` may have its decoded records.
 

@@ -10,6 +10,8 @@ from typing import Final
 
 FAMILY_BYTES: Final = 8
 """These bytes stay. The others count up, modulo 2**64."""
+SKIPPED_WITHOUT_CLOCK: Final = 1 << 40
+"""Numbers skip at least so many if the clock is behind the stored ones. It may be wrong by years."""
 
 
 def is_successor(cluster_id: bytes, previous: bytes) -> bool:
@@ -20,8 +22,9 @@ def is_successor(cluster_id: bytes, previous: bytes) -> bool:
     return 0 < step % (1 << 64) < 1 << 63
 
 
-def after_loss(last: int, of_clock: int, skipped: int) -> int:
-    """The revision with which a successor goes on, if ``last`` is the highest one left.
+def after_loss(last: int, of_clock: int, skipped: int = SKIPPED_WITHOUT_CLOCK) -> int:
+    """The number with which a successor goes on, if ``last`` is the highest one left. This is the one rule
+    for revisions, fencing tokens, generated ids and queue positions, after a restore and after a recovery.
 
     That is the clock's: any more would run ahead of it, and the next successor could repeat them. If the
     clock is behind, it skips at least ``skipped``, and a number that still differs from time to time."""

@@ -11,6 +11,7 @@ import pytest
 
 import quorate.blocking
 from quorate.ops.backups import old_locks
+from quorate.ops.cli.exits import Failure
 from quorate.ops.commands.cluster.recover import recover
 from quorate.ops.commands.cluster.snapshot import restore
 from tests.cluster.test_restored_clusters import run, serve
@@ -53,6 +54,12 @@ def test_no_node_can_start_before_the_longest_lease_has_expired(
         waits.append(seconds)
         assert (new if new.exists() else old).joinpath("unfinished").exists()
 
+    def interrupt(seconds: float) -> None:
+        raise InterruptedError
+
+    on_sleep(monkeypatch, interrupt)
+    with pytest.raises(Failure, match="again"):
+        recover(old, yes=True)
     on_sleep(monkeypatch, sleep)
     recover(old, yes=True)
     recover(old, yes=True, lock_wait=500)

@@ -111,6 +111,7 @@ def recover(
     lock_wait
         The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
         none holds any. Default: the longest session timeout in the data, or lease of up to 5m; at least 10s.
+        Leases of up to 5m, or up to this time, are revoked with their keys.
     yes
         Do not ask for confirmation.
     """
@@ -333,6 +334,8 @@ def _recover(host: _Host, *, yes: bool, lock_wait_s: float | None) -> bool:
     else:
         record_recovered_cluster(directory.path, cluster_id)
     locks.outlast(survivor.lease_ms)
+    survivor.revoke_leases(lock_wait_s)  # Only now: after an interruption, they tell how long to wait.
+    store.sync()
     # Before the end: `serve` must not start the further processes as members of the previous cluster.
     host.retire_further(survivor.earlier)
     directory.mark_finished()

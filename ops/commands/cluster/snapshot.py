@@ -156,6 +156,7 @@ def restore(
     lock_wait
         The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
         none holds any. Default: the longest session timeout in the data, or lease of up to 5m; at least 10s.
+        Leases of up to 5m, or up to this time, are revoked with their keys.
     """
     from quorate.ops.backups.restoring import newest
     from quorate.ops.backups.restoring import restore as restore_backup

@@ -12,6 +12,7 @@ from quorate.primitives.replicated.machine import Context, Result, View
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.operations import Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.succession import after_loss
 
 BLOCK_MAX: Final = 1 << 32
 """The most ids of one command."""
@@ -38,10 +39,9 @@ def _last(view: View) -> int:
     return 0 if row is None else int(U64.unpack(row)[0])
 
 
-def raised(row: bytes, by: int) -> bytes:
-    """Returns the generator's row after ``by`` more ids. A restored cluster skips those that were taken after
-    the backup."""
-    return U64.pack(min(INT_MAX, int(U64.unpack(row)[0]) + by))
+def raised(row: bytes, at: int) -> bytes:
+    """Returns the generator's row for a cluster that has lost writes, and goes on at the revision ``at``."""
+    return U64.pack(min(INT_MAX, after_loss(int(U64.unpack(row)[0]), at)))
 
 
 class IdGeneratorMachine(CheckedMachine):

@@ -43,6 +43,7 @@ from quorate.primitives.wire.operations import (
 )
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.succession import after_loss
 
 OFFER_MANY_MAX: Final = 200
 """Elements of one command."""
@@ -107,11 +108,11 @@ def _save(ctx: Context, state: _State) -> None:
     ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state))
 
 
-def raised(row: bytes, by: int) -> bytes:
-    """Returns the row of the queue's state with the next element ``by`` indexes further on. A restored
-    cluster skips those that were used after the backup."""
+def raised(row: bytes, at: int) -> bytes:
+    """Returns the row of the queue's state for a cluster that has lost writes, and goes on at the revision
+    ``at``."""
     state: _State = tuple.__new__(_State, _STATE.unpack(row))
-    return _STATE.pack(*state._replace(tail=min(INT_MAX, state.tail + by)))
+    return _STATE.pack(*state._replace(tail=min(INT_MAX, after_loss(state.tail, at))))
 
 
 def _first(view: View, state: _State) -> tuple[bytes, bytes]:

@@ -1,27 +1,46 @@
-"""Finds the leases of key spaces that may stand for locks, as those of etcd's clients do."""
+"""Finds and revokes the leases of key spaces that may stand for locks, as those of etcd's clients do."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from typing import Final
 
+from quorate.primitives.host.applier import Applier
 from quorate.primitives.types.etcd import machine_leases as etcd_leases
 from quorate.primitives.types.etcd.machine import EtcdMachine
 from quorate.primitives.types.kv import machine_leases as kv_leases
 from quorate.primitives.types.kv.machine import KvMachine
-from quorate.shards.replica.interfaces.store import StateView
+from quorate.shards.replica.interfaces.store import StateView, StoreDamaged
 
 TTL_MS_MAX: Final = 300_000
 """Longer leases make data expire, such as the events of Kubernetes, which last an hour."""
 _TABLES: Final = {
-    EtcdMachine.TYPE: (etcd_leases.LEASES, etcd_leases.ttl_ms_of),
-    KvMachine.TYPE: (kv_leases.LEASES, kv_leases.ttl_ms_of),
+    EtcdMachine.TYPE: (etcd_leases.LEASES, etcd_leases.ttl_ms_of, etcd_leases.revoke),
+    KvMachine.TYPE: (kv_leases.LEASES, kv_leases.ttl_ms_of, kv_leases.revoke),
 }
+
+
+def _leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float) -> Iterator[tuple[int, int]]:
+    """The id and the time to live of a partition's leases up to that length. A session's lease has 0."""
+    if type_ in _TABLES:
+        table, ttl_ms_of, _ = _TABLES[type_]
+        for key, row in state.scan(prefix + bytes((table,)), prefix + bytes((table + 1,))):
+            if (ttl_ms := ttl_ms_of(row)) <= ttl_ms_max:
+                yield int.from_bytes(key[-8:], "big", signed=True), ttl_ms
 
 
 def longest_ttl_ms(state: StateView, type_: int, prefix: bytes) -> int:
     """The longest such lease of the partition whose rows have this prefix; 0 if it has none."""
-    if type_ not in _TABLES:
-        return 0
-    table, ttl_ms_of = _TABLES[type_]
-    rows = state.scan(prefix + bytes((table,)), prefix + bytes((table + 1,)))
-    return max([ttl_ms for _, row in rows if (ttl_ms := ttl_ms_of(row)) <= TTL_MS_MAX], default=0)
+    return max([ttl_ms for _, ttl_ms in _leases(state, type_, prefix, TTL_MS_MAX)], default=0)
+
+
+def revoke_short(
+    applier: Applier, state: StateView, type_: int, prefix: bytes, waited_s: float, flush: Callable[[], None]
+) -> None:
+    """Revokes such leases of a partition, and any others of up to ``waited_s``, in the order of their ids.
+    ``flush`` writes the applier's changes. Raises :class:`StoreDamaged`."""
+    for lease, _ in list(_leases(state, type_, prefix, max(TTL_MS_MAX, 1000 * waited_s))):
+        _, _, revoke = _TABLES[type_]
+        if not applier.run_offline(prefix, revoke, lease):
+            raise StoreDamaged(f"group {applier.group} cannot revoke the lease {lease}: use another backup")
+        flush()

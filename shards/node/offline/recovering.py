@@ -4,8 +4,8 @@ The node becomes the only voter of every group, with all entries of its logs: it
 were committed. If the stores of other nodes have survived, too, it takes over each group from the one that
 has the most of it. Slots may have moved between the moments at which these replicas stopped, so that none of
 them has them. An older replica that still does becomes a group of its own, with only these slots. Slots that
-no store has begin again, empty. Revisions, and so fencing tokens, go on above all that the cluster ever
-handed out: their upper bits then have the time of day, which grows faster than any group can count.
+no store has begin again, empty. Revisions, fencing tokens, ids and queue positions go on above all that the
+cluster ever handed out: they continue from the time of day, which grows faster than any group can count.
 
 The cluster gets a new id. So a lost node that starts again after all cannot disturb it.
 """
@@ -36,7 +36,7 @@ from quorate.raftgroup.types import NOBODY, Entry, EntryKind, HardState, Index, 
 from quorate.router.session.settings import shortest_timeout_ms
 from quorate.router.shardmap import NodeInfo
 from quorate.shards import logs
-from quorate.shards.node.offline.key_leases import longest_ttl_ms
+from quorate.shards.node.offline.key_leases import longest_ttl_ms, revoke_short
 from quorate.shards.node.offline.ownership import keep_only, slots_after
 from quorate.shards.replica.group.applying import StateSink
 from quorate.shards.replica.interfaces.store import (
@@ -63,11 +63,6 @@ _ERA_S: Final = 1_704_067_200
 """The beginning of 2024. The clock must be right to the hour, not to the second."""
 _REVISION_BITS: Final = 23
 """A second counts for eight million revisions. Until 2058, floats of other languages can hold them."""
-_SKIPPED_WITHOUT_CLOCK: Final = 1 << 40
-"""At least so many if the clock is behind the stored revisions. It may be wrong by years."""
-NUMBERS_SKIPPED: Final = 1 << 40
-"""Ids and positions skip so many, since only lost nodes may have known the last ones: more than a generator
-or queue hands out in 18 hours."""
 _RAISED: Final = {
     IdGeneratorMachine.TYPE: id_generator_machine.raised,
     queue_machine.QueueMachine.TYPE: queue_machine.raised,
@@ -96,7 +91,7 @@ class Remains(NamedTuple):
 def first_revision(last: int, time_s: float) -> int:
     """The revision with which a cluster goes on at ``time_s``, if ``last`` is the highest one left."""
     of_clock = int((time_s - _ERA_S) * (1 << _REVISION_BITS))
-    return after_loss(last, of_clock, _SKIPPED_WITHOUT_CLOCK)
+    return after_loss(last, of_clock)
 
 
 def sole_replica(identity: ReplicaIdentity, epoch: int) -> StoredReplica:
@@ -293,16 +288,11 @@ class Survivor:
         return found
 
     def recover(
-        self,
-        cluster_id: bytes,
-        time_s: float,
-        known: Mapping[GroupId, int] = MappingProxyType({}),
-        skipped: int = NUMBERS_SKIPPED,
+        self, cluster_id: bytes, time_s: float, known: Mapping[GroupId, int] = MappingProxyType({})
     ) -> int:
         """Makes the node the whole cluster, which gets the id ``cluster_id``. Returns its incarnation. After
         an interruption it must be repeated before the node starts. ``known``: the last revision that is left
-        of the old cluster, by group; by default that of the group's state. ``skipped``: how many ids and
-        positions each generator and queue skips."""
+        of the old cluster, by group; by default that of the group's state."""
         last = max(
             self._applier(stored, store).revision
             for store in self._stores.values()
@@ -312,13 +302,13 @@ class Survivor:
         incarnation = revision >> INCARNATION_SHIFT
         owned: dict[int, tuple[int, int]] = {}
         replicas = self._identities()
-        keep = partial(self._keep, revision=revision, known=known, skipped=skipped)
+        keep = partial(self._keep, revision=revision, known=known)
         # Older replicas first, since newer ones of other stores replace the node's own.
         for group in {**self._older, **self._sources}:
             if group != SYSTEM_GROUP:
                 for slot, epoch in keep(group, replicas[group], records=[]).items():
                     owned[slot] = max(owned.get(slot, (0, 0)), (epoch, group))
-        owners, epochs = self._begin_again(replicas, owned, revision, skipped)
+        owners, epochs = self._begin_again(replicas, owned, revision)
         self._drop_foreign(owners)
         next_group = max(self.state.next_group, max(replicas) + 1)
         next_replica = max(self.state.next_replica, max(replicas.values()) + 1)
@@ -340,6 +330,16 @@ class Survivor:
         # Last, since everything before can be repeated.
         keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], records=records)
         return incarnation
+
+    def revoke_leases(self, lock_wait_s: float | None) -> None:
+        """After :meth:`recover`: revokes the leases that the command waits out, with their keys. A holder may
+        have handed over in the lost writes, and would otherwise renew its lease and lead again."""
+        for stored in self._store.replicas():
+            state = self._store.state(stored.identity.group, stored.epoch)
+            with closing(self._applier(stored, self._store)) as applier:
+                flush = partial(self._flush, applier, stored)
+                for type_, prefix in instances(state, applier.slots.owned()):
+                    revoke_short(applier, state, type_, prefix, lock_wait_s or 0.0, flush)
 
     def _drop_foreign(self, owners: list[int]) -> None:
         """Deletes a group's copy of slots that moved to another one after its replica had stopped. The group
@@ -367,11 +367,7 @@ class Survivor:
         return replicas | {group: ReplicaId(following + at) for at, group in enumerate(new)}
 
     def _begin_again(
-        self,
-        replicas: dict[GroupId, ReplicaId],
-        owned: dict[int, tuple[int, int]],
-        revision: int,
-        skipped: int,
+        self, replicas: dict[GroupId, ReplicaId], owned: dict[int, tuple[int, int]], revision: int
     ) -> tuple[list[int], list[int]]:
         """Creates the groups that are lost, adds them to ``replicas``, and returns the owner and epoch of
         every slot. The groups' own states say which slots they own, except for those on their way."""
@@ -399,7 +395,7 @@ class Survivor:
             applier.raise_revision(revision)
             batch = self._batch()
             applier.flush(StateSink(batch, group, stored.epoch))
-            self._skip_ids(batch, stored, slots, skipped, revision)
+            self._skip_ids(batch, stored, slots, revision)
             store_replica(batch, stored)
             self._write(batch)
             replicas[group] = identity.replica
@@ -413,7 +409,6 @@ class Survivor:
         revision: int,
         records: list[bytes],
         known: Mapping[GroupId, int],
-        skipped: int,
     ) -> dict[int, int]:
         """Applies the whole log of a group and ``records``, and makes the node's replica its only member.
         Returns the slots of the group with their epochs."""
@@ -448,7 +443,7 @@ class Survivor:
             flush()
             last_known = known.get(group, applier.revision)
             self.lease_ms = max([self.lease_ms, *(one.timeout_ms for one in applier.sessions)])
-            self._note_lost(stored, list(applier.slots.epochs), last_known, revision, skipped)
+            self._note_lost(stored, list(applier.slots.owned()), last_known, revision)
         applier.raise_revision(revision)
         slots = applier.slots.owned()
         batch = self._batch()
@@ -466,9 +461,7 @@ class Survivor:
         self._write(batch)
         return slots
 
-    def _note_lost(
-        self, stored: StoredReplica, slots: list[int], last: int, first: int, skipped: int
-    ) -> None:
+    def _note_lost(self, stored: StoredReplica, slots: list[int], last: int, first: int) -> None:
         """Makes key spaces refuse the revisions after the ``last`` one that is left, and primitives skip the
         numbers that they handed out then. Programs may know them."""
         group, batch = stored.identity.group, self._batch()
@@ -485,28 +478,26 @@ class Survivor:
             raised, key = _RAISED.get(type_), prefix + b"\0"
             numbers = None if raised is None else state.get(key)
             if raised is not None and numbers is not None:
-                batch.put_state(group, stored.epoch, key, raised(numbers, skipped))
-        self._skip_ids(batch, stored, slots, skipped, first)
+                batch.put_state(group, stored.epoch, key, raised(numbers, first))
+        self._skip_ids(batch, stored, slots, first)
         self._write(batch)
 
-    def _skip_ids(
-        self, batch: Batch, stored: StoredReplica, slots: list[int], skipped: int, first: int
-    ) -> None:
+    def _skip_ids(self, batch: Batch, stored: StoredReplica, slots: list[int], first: int) -> None:
         """Makes the generators that will be created in these slots skip ids, and etcd's key spaces skip
         revisions. They may have existed, too."""
         group = stored.identity.group
         state = self._store.state(group, stored.epoch)
-        unused = etcd_revisions.raised(U64.pack(etcd_revisions.FIRST), first)
         kinds = (
-            (IdGeneratorMachine.TYPE, U64.pack(skipped), id_generator_machine.raised, skipped),
-            (EtcdMachine.TYPE, unused, etcd_revisions.raised, first),
+            (IdGeneratorMachine.TYPE, 0, id_generator_machine.raised),
+            (EtcdMachine.TYPE, etcd_revisions.FIRST, etcd_revisions.raised),
         )
-        for type_, remains, raised, number in kinds:
+        for type_, unused, raised in kinds:
+            remains = raised(U64.pack(unused), first)
             prefixes = [table_prefix(slot, CATALOG_ID, 0, REMAINS) + bytes((type_,)) for slot in slots]
             for prefix in prefixes:
                 batch.put_state(group, stored.epoch, prefix, remains)
             for _, key, row in rows_under(state, prefixes):
-                batch.put_state(group, stored.epoch, key, raised(row, number))
+                batch.put_state(group, stored.epoch, key, raised(row, first))
 
     def _copy(self, stored: StoredReplica, identity: ReplicaIdentity, source: Store) -> StoredReplica:
         """Copies the state of a replica. Until it becomes valid, the node's own replica of the group, if

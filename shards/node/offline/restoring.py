@@ -3,9 +3,7 @@
 The groups keep their numbers and their slots. Sessions end, and so do moves of slots. The groups were not
 read at the same moment, so a slot on its way may be in two of them; then the later owner keeps it.
 
-Some numbers must never go back, so they skip all that the cluster can have handed out after the backup.
-Revisions, and with them fencing tokens, grow with the time of day. Ids and positions in queues grow with the
-time since the backup.
+The rest is a recovery (see ``recovering.py``): numbers continue from the time of day, and short leases end.
 """
 
 from __future__ import annotations
@@ -40,8 +38,6 @@ from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
 Rows = Iterable[tuple[bytes, bytes]]
 
-_NUMBER_BITS: Final = 24
-"""Ids and positions skip so many bits' worth a second: more than one generator or queue hands out."""
 _SESSIONS_A_STEP: Final = 1000
 
 
@@ -117,13 +113,18 @@ class Restoring:
         self._write(batch)
 
     def finish(
-        self, name: str, store_id: bytes, cluster_id: bytes, saved_s: float, now_s: float, wishes: Wishes
+        self,
+        name: str,
+        store_id: bytes,
+        cluster_id: bytes,
+        now_s: float,
+        wishes: Wishes,
+        lock_wait_s: float | None,
     ) -> Restored:
-        """Makes the node ``name`` the whole cluster ``cluster_id``. ``saved_s`` is the time at which the
-        backup began. Raises :class:`StoreDamaged` if the backup cannot make up a cluster."""
+        """Makes the node ``name`` the whole cluster ``cluster_id``. Raises :class:`StoreDamaged` if the
+        backup cannot make up a cluster."""
         if SYSTEM_GROUP not in self._epochs:
             raise StoreDamaged("the backup lacks group 0")
-        skipped = int(max(1.0, now_s - saved_s) * (1 << _NUMBER_BITS))
         for number, (group, epoch) in enumerate(self._epochs.items(), start=1):
             batch = self._batch()
             store_replica(batch, sole_replica(ReplicaIdentity(group, ReplicaId(number)), epoch))
@@ -133,7 +134,8 @@ class Restoring:
         sessions = sum([self._settle(group, owners) for group in groups])
         tokens = self._admit(name, store_id, wishes)
         survivor = Survivor(self._store, store_id, self._pause)
-        incarnation = survivor.recover(cluster_id, now_s, self._revisions, skipped)
+        incarnation = survivor.recover(cluster_id, now_s, self._revisions)
+        survivor.revoke_leases(lock_wait_s)
         replica = next(
             one.identity.replica for one in self._store.replicas() if one.identity.group == SYSTEM_GROUP
         )
