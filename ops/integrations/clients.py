@@ -26,7 +26,16 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 SCHEMES: Final = ("quorate", "quorates")
-CLIENT_OPTIONS: Final = ("session_timeout", "namespace", "name", "tls", "token", "plaintext_token", "tracing")
+CLIENT_OPTIONS: Final = (
+    "session_timeout",
+    "namespace",
+    "name",
+    "tls",
+    "token",
+    "plaintext_token",
+    "tracing",
+    "quota_reserve",
+)
 """The settings of a tool that are arguments of ``quorate.blocking.connect``."""
 SECONDS_MAX: Final = TTL_MS_MAX // 1000 - 3600
 """The longest delay or time to live, with room for margins."""
@@ -36,6 +45,13 @@ logger: Final = logging.getLogger("quorate.clients")
 _clients: Final[dict[object, Client]] = {}
 """The first client by its URL and options, and each later one by the client that it replaces."""
 _replaced: Final[set[Client]] = set()
+_defaults: Final[dict[str, Any]] = {}
+"""Options of this process's clients, unless a tool's settings have them."""
+
+
+def use_quota_reserve() -> None:
+    """Says that this process consumes tasks. Its tools go on with clients that may use a quota's reserve."""
+    _defaults["quota_reserve"] = True
 
 
 def check_options(place: str, options: Mapping[str, Any], own: Iterable[str] = ()) -> None:
@@ -67,7 +83,7 @@ def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
     """Returns this process's client for a URL and the ``CLIENT_OPTIONS`` among ``settings``. It connects at
     its first call, anew in a forked process, and stays open until the process exits or it is replaced.
     Without a URL it takes ``QUORATE_URL``. Raises ValueError for an invalid URL or option."""
-    options = {name: settings[name] for name in CLIENT_OPTIONS if name in settings}
+    options = _defaults | {name: settings[name] for name in CLIENT_OPTIONS if name in settings}
     key: object = (url, *options.items())
     # No lock, which a fork could copy while it is held: a client that loses the race has never connected.
     while is_replaced(client := _clients.get(key) or _clients.setdefault(key, connect(url, **options))):
@@ -104,12 +120,14 @@ class Shared(Generic[T]):
         """Raises the errors of :func:`shared_client` and of ``opener``."""
         self._find: Final = partial(shared_client, url, dict(settings))
         self._opener: Final = opener
+        self._defaults = dict(_defaults)
         self._last = (client := self._find()), opener(client)
 
     def current(self) -> tuple[Client, T]:
         """Returns the client that is not replaced, and its handles."""
-        if is_replaced(self._last[0]):
+        if is_replaced(self._last[0]) or self._defaults != _defaults:
             self._last = (client := self._find()), self._opener(client)
+            self._defaults = dict(_defaults)
         return self._last
 
     def call(self, work: Callable[..., R], /, *arguments: Any, **options: Any) -> R:

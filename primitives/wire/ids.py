@@ -41,3 +41,8 @@ class PrimitiveId(NamedTuple):
 
 CATALOG_ID: Final = PrimitiveId(SlotId(0), Revision(0))
 """The id in commands for the catalog of a slot."""
+
+
+RESERVE_MARK: Final = b"rsrv"
+"""Ends the id of a session that may use the reserve of a quota. Every command has that id, so the mark
+reaches each leader, through nodes of any release."""

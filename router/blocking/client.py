@@ -25,6 +25,7 @@ def connect(
     token: str | os.PathLike[str] | None = None,
     plaintext_token: bool = False,
     tracing: float | None = None,
+    quota_reserve: bool = False,
 ) -> Client:
     """Returns a client that all threads of a program can share.
 
@@ -66,6 +67,7 @@ def connect(
         token=token,
         plaintext_token=plaintext_token,
         tracing=tracing,
+        quota_reserve=quota_reserve,
     )
     attach()  # Raises ValueError now, not at the first call.
     space = parse_url(where or "").namespace if namespace is None else namespace

@@ -20,6 +20,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
 from quorate.primitives.public import publish
 from quorate.primitives.wire.codec import check_name, check_namespace, decode_value
+from quorate.primitives.wire.ids import RESERVE_MARK
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.together import KEY, SEPARATOR
@@ -58,6 +59,7 @@ def connect(
     token: str | os.PathLike[str] | None = None,
     plaintext_token: bool = False,
     tracing: float | None = None,
+    quota_reserve: bool = False,
 ) -> AbstractAsyncContextManager[Client]:
     """Connects to a cluster for the length of an ``async with`` block, under trio or asyncio::
 
@@ -80,6 +82,8 @@ def connect(
     - ``tracing``: the share of calls for which OpenTelemetry gets a new trace, from 0 to 1. Calls within a
       sampled span of the program always belong to its trace. Needs the extra ``quorate[telemetry]``. None: no
       call is traced.
+    - ``quota_reserve``: for consumers that must write to drain a backlog, such as workers that store results.
+      At a quota of keys or bytes, their writes succeed until the namespace has grown by half.
 
     Entering the block does not wait for the cluster. Calls wait until they succeed, so limit them with
     ``trio.fail_after`` or ``asyncio.timeout``, or begin with :meth:`Client.reach`, which fails at once if the
@@ -135,6 +139,7 @@ def connect(
         credentials=None if files is None else Credentials(with_environment(files)),
         token=source,
         tracing=tracing,
+        quota_reserve=quota_reserve,
     )
 
 
@@ -153,6 +158,7 @@ def attach(
     tracing: float | None = None,
     identity: str = "",
     is_in_node: bool = False,
+    quota_reserve: bool = False,
 ) -> AbstractAsyncContextManager[Client]:
     """Does the work of :func:`connect`, for nodes at ``addresses`` that ``dial`` connects to: a
     ``trio_driver.Dial`` or ``asyncio_driver.Dial``, by default over TCP, with TLS if there are
@@ -162,8 +168,9 @@ def attach(
     settings = SessionSettings(timeout_ms=round(session_timeout * 1000), is_in_node=is_in_node)
     shown = name if name is not None else f"{socket.gethostname()}/{os.getpid()}"
     randomness = SystemRandom() if random is None else random
+    mark = RESERVE_MARK if quota_reserve else b""
     core = SessionCore(
-        randomness.randbytes(16),
+        randomness.randbytes(16 - len(mark)) + mark,
         addresses,
         randomness,
         name=shown,

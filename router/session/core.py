@@ -92,7 +92,7 @@ class Output:
 class SessionCore:
     """A client's session with a cluster.
 
-    ``session_id`` is 128 random bits. ``addresses`` are the ``host:port`` of at least one node. Nodes show
+    ``session_id`` is 16 secret bytes. ``addresses`` are the ``host:port`` of at least one node. Nodes show
     ``name`` to people.
     """
 

@@ -11,6 +11,8 @@ What counts, and what is refused:
 - A full namespace takes a ``put`` or ``set`` that does not enlarge a value of a map, a sorted map or a
   ``value``, and a new time to live there and in sets. It refuses new primitives, and all other changes of
   existing entries whatever their size, such as ``put_many``.
+- Consumers may have to write before they can remove anything. So a full namespace has a *reserve* for the
+  sessions that ask for it. It needs no right: it is bounded, and any writer can overshoot between two counts.
 - At the limit of waiting calls, a free lock can still be taken.
 - At the limit of watches, those that begin at a position are permitted: clients resume with them.
 
@@ -25,6 +27,7 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from quorate.primitives.errors import ProtocolError, QuorateError
+from quorate.primitives.levels import LEVEL_OF_RESERVES
 from quorate.primitives.registry import machines
 from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.wire.ids import PrimitiveId, Revision
@@ -32,7 +35,14 @@ from quorate.router.client.client import Client, attach
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.logs import log
-from quorate.shards.replica.system.quotas import KINDS, Kind, quotas, reached, reached_records
+from quorate.shards.replica.system.quotas import (
+    KINDS,
+    Kind,
+    quotas,
+    reached,
+    reached_records,
+    reserve_records,
+)
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 
 COUNT_S: Final = 10.0
@@ -149,7 +159,9 @@ class QuotaMeter:
         await self._record(namespace, over, [primitive.id for primitive in primitives])
 
     async def _record(self, namespace: str, used: Mapping[str, int], ids: Iterable[PrimitiveId]) -> None:
-        for record in reached_records(self._cluster.settings, namespace, used, frozenset(ids)):
+        settings, level = self._cluster.settings, self._cluster.level
+        reserve = reserve_records(settings, namespace, used) if level >= LEVEL_OF_RESERVES else []
+        for record in reserve + reached_records(settings, namespace, used, frozenset(ids)):
             await self._cluster.log(record)
 
     async def _ask(self, client: Client, primitives: list[_Primitive], *, stored: bool) -> dict[str, int]:

@@ -13,7 +13,9 @@ from quorate.primitives.errors import (
     Code,
     Compacted,
     Deleted,
+    DiskFull,
     QuorateError,
+    QuotaExceeded,
     Retry,
     SessionLost,
     WatchOverflow,
@@ -266,7 +268,15 @@ class _Following(AsyncIterator[LogEntry]):
             start = self._saved = max(start or 0, info.first) if saved is None else min(saved, info.next)
             # A position past the end was saved by a program that did not know yet of a restore.
             if start != saved:
-                await log._port.command(source.ref, Op.SAVE, [consumer, start, saved is not None])
+                try:
+                    await log._port.command(source.ref, Op.SAVE, [consumer, start, saved is not None])
+                except (DiskFull, QuotaExceeded) as error:
+                    if saved is not None:
+                        raise
+                    log._port._warn(
+                        f"a new consumer of the log {shown_name(log._ref.name)} reads on, but saves no"
+                        f" position until there is space: {error}"
+                    )
         elif start is None:
             start = _info(await source.query(QueryOp.INFO, [])).next
         if self.in_work is not None:
@@ -283,7 +293,8 @@ class _Following(AsyncIterator[LogEntry]):
         index = self._first_unfinished(pages.next)
         if index - self._saved >= least:
             with suppress(SessionLost):  # Perhaps it is not saved. The next time includes it.
-                await pages.save(self._consumer, index)
+                with suppress(DiskFull, QuotaExceeded):  # Only reading on lets the program trim the log.
+                    await pages.save(self._consumer, index)
                 self._saved = index
 
     def _first_unfinished(self, index: int) -> int:

@@ -18,7 +18,7 @@ from quorate.primitives.registry import machines
 from quorate.primitives.replicated.entries import HEADER
 from quorate.primitives.replicated.sorted_entries import APPEND_ELEMENT, APPEND_ENTRY, numbered
 from quorate.primitives.types.machine.machine import MachineMachine
-from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.ids import RESERVE_MARK, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import (
     SESSION_TIMEOUT_MS_MAX,
     SESSION_TIMEOUT_MS_MIN,
@@ -96,7 +96,7 @@ class PartitionTable:
         """The refusal of commands that take space, while the node or the group lacks disk space."""
         self.over: Mapping[PrimitiveId, Over] = {}
         """The refusals for primitives of namespaces that have reached their quota."""
-        self.full_namespaces: Mapping[str, Refused] = {}
+        self.full_namespaces: Mapping[str, Over] = {}
         """The refusals for new primitives in these namespaces."""
         self.exists: Final = exists
         self.would_wait: Final = would_wait
@@ -157,7 +157,7 @@ def _check_effects(request: Command, operation: Operation, table: PartitionTable
     elif request.type == Type.CATALOG:
         _check_slot(request.slot, args, table.salt)
         if table.full_namespaces and request.op == CatalogOp.CREATE:
-            _check_new_name(request.slot, args, table)
+            _check_new_name(request, table)
         if request.op == CatalogOp.CREATE and args[2] == MACHINE_TYPE and args[4]:
             check_machine(request.body.decode(errors="replace"), 0, table)
     elif request.type == MACHINE_TYPE:
@@ -254,8 +254,14 @@ def _refusal_of_space(request: Command | CommandBatch, table: PartitionTable) ->
         # A client that is told to wait tries another node soon.
         remedy = "" if table.is_severe or full.code != Code.DISK_FULL else f", or {MAKES_ROOM}"
         return Refused(full.code, full.text + remedy)
-    found = table.over.get(request.primitive)
-    return None if found is None or found.storing is None else Refused(found.storing.code, found.storing.text)
+    return _refusal_of_quota(table.over.get(request.primitive), request.session_id)
+
+
+def _refusal_of_quota(over: Over | None, session_id: bytes) -> Refused | None:
+    """Why a quota lets this session store nothing; None if it may."""
+    if over is None or over.storing is None or (over.has_reserve and session_id.endswith(RESERVE_MARK)):
+        return None
+    return Refused(over.storing.code, over.storing.text)
 
 
 def _takes_space(request: Command, operation: Operation, args: list[Any], table: PartitionTable) -> bool:
@@ -308,12 +314,13 @@ def _check_waiting(request: Command, table: PartitionTable) -> None:
         raise Refused(found.waiting.code, found.waiting.text)
 
 
-def _check_new_name(slot: int, args: list[Any], table: PartitionTable) -> None:
+def _check_new_name(request: Command, table: PartitionTable) -> None:
     """Refuses a new primitive in a namespace that has reached its quota. Types that the cluster removes when
     they are idle count for no quota."""
-    refused = table.full_namespaces.get(args[0])
-    if refused is not None and args[2] not in _REMOVED_WHEN_IDLE and not _exists(slot, args, table):
-        raise Refused(refused.code, refused.text)
+    args = request.args
+    refused = _refusal_of_quota(table.full_namespaces.get(args[0]), request.session_id)
+    if refused is not None and args[2] not in _REMOVED_WHEN_IDLE and not _exists(request.slot, args, table):
+        raise refused
 
 
 def _exists(slot: int, args: list[Any], table: PartitionTable) -> bool:

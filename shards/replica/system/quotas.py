@@ -26,7 +26,10 @@ _REACHED: Final = "reached-"
 _IDS: Final = "ids-"
 """With a number from 0 on, a hyphen and a namespace behind that has reached a quota: the ids of its
 primitives, in records of limited size."""
-_ALL: Final = (_QUOTA, _OVER, _LIMITS, _REACHED, _IDS)
+_RESERVE: Final = "reserve-"
+"""With a namespace behind that has reached a quota of keys or bytes: by kind, the usage at which consumers
+are refused too; 0 until the second count."""
+_ALL: Final = (_QUOTA, _OVER, _LIMITS, _REACHED, _IDS, _RESERVE)
 IDS_A_RECORD: Final = 1200
 """A record's arguments have at most 16 KiB."""
 _ID_BYTES: Final = 10
@@ -64,6 +67,8 @@ class Over(NamedTuple):
     """For calls that would wait."""
     watching: Refused | None
     """For new watches."""
+    has_reserve: bool = False
+    """Whether consumers may still store something."""
 
 
 class Refusals(NamedTuple):
@@ -71,7 +76,7 @@ class Refusals(NamedTuple):
 
     primitives: Mapping[PrimitiveId, Over]
     """For each primitive of such a namespace."""
-    namespaces: Mapping[str, Refused]
+    namespaces: Mapping[str, Over]
     """For each namespace that may get no new primitives."""
 
 
@@ -122,6 +127,21 @@ def reached_records(
     return [setting_record(name, wanted.get(name)) for name in names if wanted.get(name) != present.get(name)]
 
 
+def reserve_records(settings: Mapping[str, Any], namespace: str, used: Mapping[str, int]) -> list[bytes]:
+    """Encodes the change of a namespace's reserve, if any. Log it before :func:`reached_records`.
+
+    The reserve is half of the usage at the second count, since other clients write on until the first one is
+    recorded. Its end then stays until the namespace is below its quota."""
+    present, limits = settings.get(_RESERVE + namespace, {}), quotas(settings).get(namespace, {})
+    before = settings.get(_REACHED + namespace, {})
+    ends: dict[str, int] = {}
+    for kind in STORING:
+        if kind in used and kind in limits:
+            was_reached = before.get(kind, 0) >= limits[kind]
+            ends[kind] = (present.get(kind) or (3 * used[kind] + 1) // 2) if was_reached else 0
+    return [] if ends == present else [setting_record(_RESERVE + namespace, ends or None)]
+
+
 def reached(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
     """The namespaces that have reached quotas: by kind, how much each had then; 0 if that is unknown."""
     found: dict[str, dict[str, int]] = {}
@@ -155,15 +175,20 @@ def _ids(settings: Mapping[str, Any], namespace: str) -> Iterator[PrimitiveId]:
 def refusals(settings: Mapping[str, Any]) -> Refusals:
     """The calls that nodes refuse because of quotas."""
     primitives: dict[PrimitiveId, Over] = {}
-    namespaces: dict[str, Refused] = {}
+    namespaces: dict[str, Over] = {}
     limits = quotas(settings)
     for namespace, used in reached(settings).items():
         limit = limits.get(namespace, {})
+        storing, ends = refusal(namespace, limit, used, STORING), settings.get(_RESERVE + namespace)
+        spent = [kind for kind in STORING if ends is None or 0 < ends.get(kind, 0) <= used.get(kind, 0)]
         over = Over(
-            *(refusal(namespace, limit, used, kinds) for kinds in (STORING, (Kind.WAITING,), (Kind.WATCHES,)))
+            storing,
+            refusal(namespace, limit, used, (Kind.WAITING,)),
+            refusal(namespace, limit, used, (Kind.WATCHES,)),
+            has_reserve=storing is not None and refusal(namespace, limit, used, spent) is None,
         )
         if over.storing is not None:
-            namespaces[namespace] = over.storing
+            namespaces[namespace] = over
         if any(over):
             primitives.update(dict.fromkeys(_ids(settings, namespace), over))
     return Refusals(primitives, namespaces)

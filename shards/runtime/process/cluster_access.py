@@ -46,6 +46,12 @@ class ClusterAccess:
         return {} if state is None else state.settings
 
     @property
+    def level(self) -> int:
+        """The cluster's feature level; 0 before the cluster has formed."""
+        state = self._cluster.state
+        return 0 if state is None else state.level
+
+    @property
     def leads_cluster(self) -> bool:
         """Whether this node leads group 0, knows everything that previous leaders have logged, and may log
         changes of the cluster. Nodes of the first release cannot read them."""

@@ -1,4 +1,4 @@
-"""Makes a Celery worker acknowledge a task before it begins.
+"""Prepares a Celery worker: it may use a quota's reserve, and acknowledges a task before it begins.
 
 Celery leaves an early acknowledgement to its event loop, and begins the task at once. A task that blocks that
 loop, holds the GIL or kills its worker would then run again. So the acknowledgement is sent when the pool
@@ -19,10 +19,12 @@ from typing import Any, Final
 from weakref import ref
 
 from celery import signals
+from celery.apps.worker import Worker
 from celery.worker.consumer import Gossip, Mingle
 
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.channel import Channel
+from quorate.ops.integrations.clients import use_quota_reserve
 
 WAIT_SECONDS: Final = 10.0
 """After this time a task begins without the answer. It may be acknowledged, and must not be lost."""
@@ -45,6 +47,12 @@ def prepare(driver: str) -> None:
     Gossip.compatible_transports.add(driver)
     signals.task_received.connect(_on_received)
     signals.task_prerun.connect(_await_answer)
+    signals.worker_init.connect(_on_init)
+
+
+def _on_init(sender: Any, **_: Any) -> None:
+    if isinstance(sender, Worker):  # Any other worker is embedded, and shares its process with producers.
+        use_quota_reserve()
 
 
 def _patience(request: Any, pool: Any) -> float:
