@@ -53,7 +53,8 @@ class GrpcPort:
         self._connect: Final = connect
         self._follows_standby: Final = follows_standby
         # A session has up to two connections to the node's own port, which must keep room for others.
-        self._service: Final = Service(self, door.gate, max(1, min(SESSIONS_MAX, door.limits.all // 3)))
+        sessions_max = max(1, min(SESSIONS_MAX, door.limits.all // 3))
+        self._service: Final = Service(self, door.gate, sessions_max, door.limits)
         self.port: Final = Port(API, door, self._service.unary, self._service.streaming, poller=poller)
 
     async def run(self, listeners: Listeners) -> None:

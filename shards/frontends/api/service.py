@@ -30,6 +30,7 @@ from quorate.shards.frontends.api.invoking import METHODS, Invoker, invoker_of
 from quorate.shards.frontends.api.messages import class_of
 from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.api.watches import Stalls, watch
+from quorate.shards.frontends.gate.connection_limits import ClientLimits, SessionShares
 from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
 from quorate.shards.frontends.grpc.calls import Peer
 from quorate.shards.frontends.grpc.grpc_exchange import GrpcExchange
@@ -69,12 +70,16 @@ class Service:
 
     _nursery: trio.Nursery
 
-    def __init__(self, place: Place, gate: Gate, sessions_max: int = SESSIONS_MAX) -> None:
+    def __init__(
+        self, place: Place, gate: Gate, sessions_max: int = SESSIONS_MAX, limits: ClientLimits | None = None
+    ) -> None:
+        """``limits`` are those of the port's connections. A proxy has none, since it serves one user."""
         self._place: Final = place
         self._gate: Final = gate
         self.unauthenticated_calls = 0
         """Calls that were refused because the gate could not identify their callers."""
         self._sessions_max: Final = sessions_max
+        self._shares: Final = SessionShares(sessions_max, limits or ClientLimits(sessions_max))
         self.sessions: Final[dict[Hashable, Session]] = {}
         """By id; those for calls without a session by a tuple of their caller."""
         self._streams: Final[Counter[int]] = Counter()
@@ -119,15 +124,17 @@ class Service:
             raise Unavailable(trouble)
         if len(self.sessions) >= self._sessions_max:
             raise Overloaded(f"there are already {self._sessions_max} sessions here; close one")
+        if refusal := self._shares.take(login.caller):
+            raise Overloaded(refusal)
         self._gate.issue(session, Pass(login.caller, None, session.lapse))  # Every call runs in a session.
         started = trio.Event()
-        self._nursery.start_soon(self._keep, key, session, started)
+        self._nursery.start_soon(self._keep, key, login.caller, session, started)
         await started.wait()
         if session.ended.is_set():
             raise Unavailable("the session could not be opened; the service's log says why")
         return session
 
-    async def _keep(self, key: Hashable, session: Session, started: trio.Event) -> None:
+    async def _keep(self, key: Hashable, caller: Caller, session: Session, started: trio.Event) -> None:
         def offer() -> None:
             self.sessions[key] = session
             started.set()
@@ -136,6 +143,7 @@ class Service:
             with Contained("a session of the gRPC API"):
                 await session.run(offer)
         finally:
+            self._shares.release(caller)
             self._gate.release(session)
             started.set()
             if self.sessions.get(key) is session:

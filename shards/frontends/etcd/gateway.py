@@ -52,6 +52,7 @@ from quorate.shards.frontends.etcd.wire.refusals import (
     refusal,
 )
 from quorate.shards.frontends.etcd.wire.weights import Weight, check_parts
+from quorate.shards.frontends.gate.connection_limits import SessionShares
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import LOCAL_CALLER
 from quorate.shards.frontends.grpc.calls import Failure, Peer
@@ -169,6 +170,7 @@ class Gateway:
         self._snapshots: Final = Snapshots(settings.stream_backup)
         # Their clients count as connections of the node's own port, which must keep room for others.
         self._callers_max: Final = min(CALLERS_MAX, limits.all - limits.all // SPARE_DIVISOR)
+        self._shares: Final = SessionShares(self._callers_max, limits)
         self._sessions: Final[dict[Caller, _Session]] = {}
         self._opening: Final[dict[Caller, trio.Event]] = {}
         self._nursery: trio.Nursery | None = None
@@ -337,7 +339,7 @@ class Gateway:
             return session
         opened = self._opening.get(caller)
         if opened is None and self._nursery is not None:
-            if len(self._sessions) + len(self._opening) >= self._callers_max:
+            if len(self._sessions) + len(self._opening) >= self._callers_max or self._shares.take(caller):
                 raise refusal(TOO_MANY_REQUESTS)
             opened = self._opening[caller] = trio.Event()
             self._nursery.start_soon(self._keep, caller, opened)
@@ -359,6 +361,7 @@ class Gateway:
                         session = self._begun(caller, client, self._lines)
                         await self._offer(caller, session, opened)
         finally:
+            self._shares.release(caller)
             if self._opening.get(caller) is opened:
                 del self._opening[caller]
             opened.set()

@@ -1,8 +1,11 @@
-"""The limits of client connections at every port, and their counts by address and by user."""
+"""The limits of client connections and sessions at every port, and their counts by address and by user."""
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
+
+from quorate.router.addresses import counted_host
+from quorate.shards.engine.access.audit import Caller
 
 GREETING_S: Final = 5.0
 """A client has this long for its TLS handshake and its greeting together."""
@@ -66,3 +69,28 @@ class ConnectionLimit:
                 self._counts[name] = count
             else:
                 del self._counts[name]
+
+
+class SessionShares:
+    """Gives each user nine tenths of the sessions that a port keeps for its callers, or more if it may have
+    a larger part of the connections. Only callers without a user count by address, so that a user cannot
+    lock out the others on its host."""
+
+    def __init__(self, sessions: int, limits: ClientLimits) -> None:
+        self._users, self._addresses = (
+            ConnectionLimit(limit and max(usual_share(sessions), sessions * limit // limits.all))
+            for limit in (limits.per_user, limits.per_address)
+        )
+
+    def _share_of(self, caller: Caller) -> tuple[ConnectionLimit, str]:
+        return (self._users, caller.user) if caller.user else (self._addresses, counted_host(caller.address))
+
+    def take(self, caller: Caller) -> str:
+        """Counts another session, or returns why the caller gets none."""
+        limit, name = self._share_of(caller)
+        return "" if limit.take(name) else f"{name!r} already has {limit.most} sessions here; close one"
+
+    def release(self, caller: Caller) -> None:
+        """A session that :meth:`take` has counted is over."""
+        limit, name = self._share_of(caller)
+        limit.release(name)
