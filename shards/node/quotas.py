@@ -37,6 +37,7 @@ from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.logs import log
 from quorate.shards.replica.system.quotas import (
     KINDS,
+    STORING,
     Kind,
     quotas,
     reached,
@@ -161,7 +162,9 @@ class QuotaMeter:
     async def _record(self, namespace: str, used: Mapping[str, int], ids: Iterable[PrimitiveId]) -> None:
         settings, level = self._cluster.settings, self._cluster.level
         reserve = reserve_records(settings, namespace, used) if level >= LEVEL_OF_RESERVES else []
-        for record in reserve + reached_records(settings, namespace, used, frozenset(ids)):
+        refusing = reached_records(settings, namespace, used, frozenset(ids))
+        # The reserve begins before the refusals and ends after them.
+        for record in reserve + refusing if used.keys() & STORING else refusing + reserve:
             await self._cluster.log(record)
 
     async def _ask(self, client: Client, primitives: list[_Primitive], *, stored: bool) -> dict[str, int]:

@@ -16,9 +16,9 @@ from celery import Celery, chord, group, signals
 from celery.exceptions import ChordError
 from kombu.exceptions import EncodeError
 
-import quorate.celery  # noqa: F401
+import quorate.celery
 from quorate.ops.integrations.clients import shared_client
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -103,6 +103,25 @@ def test_a_chord_ends_although_a_worker_dies_at_the_last_step(
 ) -> None:
     with worker(quorate_url, "solo", *settings), worker(quorate_url, "solo", *settings):
         run_deadly_chord(app, quorate_url)
+
+
+@pytest.mark.long("scenarios")
+def test_a_new_worker_drains_chains_at_a_quota(app: Any, quorate_url: str, quorate_namespace: str) -> None:
+    repeat = app.tasks["repeat"]
+    results = [(repeat.s("x") | repeat.s(2)).delay() for _ in range(20)]
+    shared_client(quorate_url, BRIEF).admin("limits-set", quorate_namespace, "bytes", 1000)
+
+    def is_refused() -> bool:
+        try:
+            shared_client(quorate_url, BRIEF).counter("probe").increment()
+        except quorate.QuotaExceeded:
+            return True
+        return False
+
+    wait_until(is_refused)
+    with worker(quorate_url, "prefork"):
+        assert [result.get(LONG) for result in results] == ["xx"] * 20
+    assert is_refused()
 
 
 def work(url: str, pool: str, *settings: str) -> None:

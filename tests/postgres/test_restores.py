@@ -312,3 +312,15 @@ def test_a_gap_in_the_journal_is_named_and_its_advice_saves_the_data(cluster, se
         other.start(0)
         with quorate.blocking.connect(other.url) as client:
             assert client.counter("visits").get() == 3
+
+
+@pytest.mark.long("faults")
+def test_a_recovery_revokes_short_leases(cluster):
+    cluster.start(0)
+    with quorate.blocking.connect(cluster.url) as client:
+        client.etcd().put("leader", "a", lease=client.etcd().grant(300))
+    cluster.stop()
+    done("recover", *cluster.place, "--lock-wait=0", "--yes")
+    cluster.start(0)
+    with quorate.blocking.connect(cluster.url) as client:
+        assert client.etcd().get("leader") is None

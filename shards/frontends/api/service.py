@@ -124,9 +124,10 @@ class Service:
             raise Unavailable(trouble)
         if len(self.sessions) >= self._sessions_max:
             raise Overloaded(f"there are already {self._sessions_max} sessions here; close one")
-        if refusal := self._shares.take(login.caller):
-            raise Overloaded(refusal)
         self._gate.issue(session, Pass(login.caller, None, session.lapse))  # Every call runs in a session.
+        if refusal := self._shares.take(login.caller):
+            self._gate.release(session)
+            raise Overloaded(refusal)
         started = trio.Event()
         self._nursery.start_soon(self._keep, key, login.caller, session, started)
         await started.wait()

@@ -128,7 +128,7 @@ def reached_records(
 
 
 def reserve_records(settings: Mapping[str, Any], namespace: str, used: Mapping[str, int]) -> list[bytes]:
-    """Encodes the change of a namespace's reserve, if any. Log it before :func:`reached_records`.
+    """Encodes the change of a namespace's reserve, if any.
 
     The reserve is half of the usage at the second count, since other clients write on until the first one is
     recorded. Its end then stays until the namespace is below its quota."""

@@ -28,10 +28,10 @@ def counts_soon(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def one_node(folder: Path, **options: Any) -> AsyncIterator[quorate.Replica]:
+async def one_node(folder: Path, listen: str = "", **options: Any) -> AsyncIterator[quorate.Replica]:
     """A node that serves, for at most a minute."""
     config = quorate.ReplicaConfig(
-        name="n1", data=folder / "n1", listen=f"127.0.0.1:{free_port(1)}", groups=2, **options
+        name="n1", data=folder / "n1", listen=listen or f"127.0.0.1:{free_port(1)}", groups=2, **options
     )
     with guard_each_wait():
         async with quorate.Replica(config) as replica:
@@ -350,3 +350,39 @@ async def test_a_quota_that_is_raised_a_little_is_enforced(tmp_path: Path) -> No
         with pytest.raises(quorate.QuotaExceeded, match="quota of 101 keys"):
             while True:
                 await carts.put_many({100: 1})
+
+
+@pytest.mark.usefixtures("counts_soon")
+async def test_only_consumers_write_in_a_full_namespace_until_the_reserve_is_used_up(tmp_path: Path) -> None:
+    address = f"127.0.0.1:{free_port(1)}"
+    async with (
+        one_node(tmp_path, address) as replica,
+        replica.client(namespace="shop") as shop,
+        quorate.connect(f"quorate://{address}/shop", quota_reserve=True) as worker,
+    ):
+        await shop.work_queue("tasks").submit_many(range(40))
+        await shop.admin("quota-set", "shop", 20)
+        await reached(shop)
+        async with await worker.work_queue("tasks").take():
+            await worker.map("results").put("first", "done")
+            await worker.work_queue("tasks").submit("the next step")
+            await worker.group("workers").join("new")
+        with pytest.raises(quorate.QuotaExceeded):
+            await shop.work_queue("tasks").submit("more")
+        with pytest.raises(quorate.QuotaExceeded):
+            for number in range(100_000):
+                await worker.map("results").put(number, "done")
+
+
+@pytest.mark.usefixtures("counts_soon")
+async def test_a_new_consumer_drains_a_log_that_fills_its_namespace(tmp_path: Path) -> None:
+    async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
+        log = shop.log("events")
+        await log.append_many(range(150))
+        await shop.admin("limits-set", "shop", "bytes", 1000)
+        await reached(shop)
+        with pytest.raises(quorate.QuotaExceeded):
+            while True:
+                await log.append("more")
+        entries = log.consume("new")
+        assert [(await anext(entries)).value for _ in range(150)] == list(range(150))

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.router.addresses import counted_host
-from quorate.shards.frontends.gate.connection_limits import ConnectionLimit
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.frontends.gate.connection_limits import ClientLimits, ConnectionLimit, SessionShares
 
 
 def test_a_name_has_no_more_connections_than_allowed() -> None:
@@ -35,3 +36,15 @@ def test_connections_without_a_name_and_those_without_a_limit_are_not_counted() 
 )
 def test_addresses_that_one_machine_can_have_count_as_one(host: str, counted: str) -> None:
     assert counted_host(host) == counted
+
+
+@pytest.mark.parametrize(("connections", "sessions"), [(1, 9), (90, 9), (100, 10)])
+@pytest.mark.parametrize("greedy", [Caller("10.0.0.1", "shop"), Caller("10.0.0.1")])
+def test_a_caller_gets_only_its_share_of_sessions(greedy: Caller, connections: int, sessions: int) -> None:
+    shares = SessionShares(10, ClientLimits(100, connections, connections))
+    assert not any(shares.take(greedy._replace(token=str(token))) for token in range(sessions))
+    assert f"already has {sessions} sessions" in shares.take(greedy)
+    assert not shares.take(Caller("10.0.0.1", "billing"))
+    assert not shares.take(Caller("10.0.0.2"))
+    shares.release(greedy)
+    assert not shares.take(greedy)

@@ -56,7 +56,7 @@ def test_quotas_of_an_older_release_hold_here() -> None:
     assert quotas.quotas(settings) == {"shop": {Kind.KEYS: 10}}
     found = quotas.refusals(settings)
     assert found.primitives[one].storing.code == Code.QUOTA
-    assert "'shop' has reached its quota of 10 keys" in found.namespaces["shop"].text
+    assert "'shop' has reached its quota of 10 keys" in found.namespaces["shop"].storing.text
 
 
 def test_a_namespace_of_any_number_of_primitives_can_reach_its_quota() -> None:
@@ -64,7 +64,7 @@ def test_a_namespace_of_any_number_of_primitives_can_reach_its_quota() -> None:
     over = log(settings, quotas.reached_records(settings, "", {Kind.KEYS: 12_000}, IDS))
     found = quotas.refusals(over)
     assert found.primitives.keys() == IDS
-    assert "quota set '' --keys N" in found.namespaces[""].text
+    assert "quota set '' --keys N" in found.namespaces[""].storing.text
     assert quotas.reached_records(over, "", {Kind.KEYS: 12_000}, IDS) == []
     fewer = log(over, quotas.reached_records(over, "", {Kind.KEYS: 12_000}, list(IDS)[:100]))
     assert len(quotas.refusals(fewer).primitives) == 100
@@ -74,7 +74,7 @@ def test_a_namespace_of_any_number_of_primitives_can_reach_its_quota() -> None:
 def test_a_raised_quota_lifts_the_refusals_at_once() -> None:
     settings = log({}, quotas.quota_records({}, "shop", {Kind.BYTES: 1000}))
     over = log(settings, quotas.reached_records(settings, "shop", {Kind.BYTES: 1200}, list(IDS)[:5]))
-    text = quotas.refusals(over).namespaces["shop"].text
+    text = quotas.refusals(over).namespaces["shop"].storing.text
     assert "'shop' has reached its quota of 1000 bytes: it has 1200; remove something" in text
     assert "`quorate quota set shop --bytes N`" in text
     raised = log(over, quotas.quota_records(over, "shop", {Kind.BYTES: 1300}))
@@ -87,3 +87,14 @@ def test_the_records_of_an_older_leader_end_a_refusal_of_keys() -> None:
     assert quotas.reached(over) == {"shop": {Kind.KEYS: 12}}
     del over["over-quota-shop"]
     assert quotas.refusals(over) == ({}, {})
+
+
+def test_the_reserve_is_half_of_the_second_count_and_does_not_grow() -> None:
+    settings = empty = log({}, quotas.quota_records({}, "shop", {Kind.KEYS: 10}))
+    for keys, has_reserve in ((12, True), (100, True), (149, True), (150, False), (150, False), (20, True)):
+        settings = log(settings, quotas.reserve_records(settings, "shop", {Kind.KEYS: keys}))
+        settings = log(settings, quotas.reached_records(settings, "shop", {Kind.KEYS: keys}, ()))
+        assert quotas.refusals(settings).namespaces["shop"].has_reserve is has_reserve
+    settings = log(settings, quotas.reserve_records(settings, "shop", {}))
+    assert not quotas.refusals(settings).namespaces["shop"].has_reserve, "as below level 13"
+    assert log(settings, quotas.reached_records(settings, "shop", {}, ())) == empty
