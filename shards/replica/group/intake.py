@@ -58,7 +58,7 @@ from quorate.shards.replica.group.undelivered import calls_in, takes_element
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin
 from quorate.shards.replica.messages.outbox import Outbox
 
-CHECKED_TABLES: Final = 256
+CHECKED_TABLES: Final = 64
 """About so many deduplication tables are checked for unsent replies in a round. Each may need a read."""
 _ONE_BY_ONE: Final = "the batch is refused, but a command of it was applied: send them one by one"
 
@@ -298,9 +298,17 @@ class Intake:
         tables = 0
         while unchecked and tables < CHECKED_TABLES:
             number, _ = unchecked.popitem()
-            if number in alive and level >= LEVEL_OF_UNDELIVERED:
+            if number not in alive or level < LEVEL_OF_UNDELIVERED:
+                continue
+            dedups = alive[number].dedups
+            tables += 1 + len(dedups)
+            unloaded = [dedup for dedup in dedups.values() if not dedup.is_loaded]
+            if len(unloaded) <= CHECKED_TABLES:
                 numbers.append(number)
-                tables += 1 + len(alive[number].dedups)
+                continue
+            for dedup in unloaded[:CHECKED_TABLES]:  # One session may have moved with thousands of slots.
+                dedup.load_all()
+            unchecked[number] = None
         self._mark(numbers)
 
     def _mark(self, numbers: Sequence[int]) -> None:

@@ -175,6 +175,8 @@ class Undelivered:
                 continue
             if not dedup.is_loaded:
                 dedup.load_all()
+            if not dedup.pending and session.id not in self.grants:
+                continue
             sequences: list[int] = []
             for sequence, _ in self._unheard(applier, session, slot, heard):
                 if (session.id, slot, sequence) in unapplied:
