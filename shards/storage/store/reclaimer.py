@@ -19,9 +19,10 @@ from quorate.shards.storage.store.space import DiskSpace
 CHECK_S: Final = 1.0
 _REST: Final = 20
 """After compacting, the thread rests this many times as long."""
-_REST_S_MAX: Final = 120.0
+_REST_S_MAX: Final = 60.0
 _URGENCY: Final = 8
-"""A full disk divides the rest by this."""
+"""A full disk divides the rest by this, and so do scans that have lost ``_URGENT_LOST_S``."""
+_URGENT_LOST_S: Final = 0.1
 
 
 class Compactor(Protocol):
@@ -85,7 +86,8 @@ class Reclaimer:
     def step(self) -> None:
         """Compacts a span of each family in which one is due. Blocks."""
         began_s = self._now()
-        rest_s = self._rest_s / _URGENCY if self._space.is_low else self._rest_s
+        is_urgent = self._space.is_low or self._scans.lost_s > _URGENT_LOST_S
+        rest_s = self._rest_s / _URGENCY if is_urgent else self._rest_s
         if began_s < max(self._compacted_s.values()) + rest_s:
             return
         for family, removals in self._removals.items():

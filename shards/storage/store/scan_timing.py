@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from time import perf_counter
+from time import perf_counter, thread_time
 from typing import Final
 
 from quorate.shards.storage.store.cursors import DatabaseIterator
@@ -28,19 +28,14 @@ class ScanTiming:
         self._scans += 1
         return iterator if self._scans % SAMPLE else _Timed(iterator, self)
 
-    def stepped(self, began_s: float) -> None:
-        """Notes the end of a timed step."""
-        took_s = perf_counter() - began_s
-        if took_s > _SLOW_S:
-            self.lost_s += SAMPLE * took_s
-
 
 class _Timed:
-    __slots__ = ("_iterator", "_timing")
+    __slots__ = ("_cpu_s", "_iterator", "_timing")
 
     def __init__(self, iterator: DatabaseIterator, timing: ScanTiming) -> None:
         self._iterator: Final = iterator
         self._timing: Final = timing
+        self._cpu_s = thread_time()
 
     def valid(self) -> bool:
         return self._iterator.valid()
@@ -57,19 +52,26 @@ class _Timed:
     def seek(self, key: bytes) -> None:
         began_s = perf_counter()
         self._iterator.seek(key)
-        self._timing.stepped(began_s)
+        self._stepped(began_s)
 
     def seek_for_prev(self, key: bytes) -> None:
         began_s = perf_counter()
         self._iterator.seek_for_prev(key)
-        self._timing.stepped(began_s)
+        self._stepped(began_s)
 
     def next(self) -> None:
         began_s = perf_counter()
         self._iterator.next()
-        self._timing.stepped(began_s)
+        self._stepped(began_s)
 
     def prev(self) -> None:
         began_s = perf_counter()
         self._iterator.prev()
-        self._timing.stepped(began_s)
+        self._stepped(began_s)
+
+    def _stepped(self, began_s: float) -> None:
+        took_s = perf_counter() - began_s
+        if took_s > _SLOW_S:
+            # A wait for the disk or a CPU does not count. The CPU's clock is too slow to read at each step.
+            before_s, self._cpu_s = self._cpu_s, thread_time()
+            self._timing.lost_s += SAMPLE * max(0.0, min(took_s, self._cpu_s - before_s))
