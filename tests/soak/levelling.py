@@ -21,7 +21,7 @@ ALLOWED: Final = {
     "MiB on disk": (0.2, 16),
     "rows": (0.1, 500),
 }
-"""By unit, the growth that passes for noise: a share, and an amount on top of it. A column family collects 16
+"""By unit, the growth that passes for noise: a share, and an amount on top of it. A column family collects 8
 tables before it compacts them, in each of a host's two stores. That would hide a leak of sockets, or pass for
 one, so tables do not count as descriptors."""
 

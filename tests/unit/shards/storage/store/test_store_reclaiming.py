@@ -128,6 +128,21 @@ def test_a_failed_compaction_is_repeated_after_a_rest() -> None:
     assert results == [True]
 
 
+def test_slow_scans_shorten_the_rest() -> None:
+    spans: list[Span] = []
+    scans = ScanTiming()
+    compactor: Any = SimpleNamespace(tables=lambda family: (), compact=lambda _, span: spans.append(span))
+    space: Any = SimpleNamespace(is_low=False)
+    reclaimer = Reclaimer(compactor, space, scans, count(0.0).__next__)
+    reclaimer.removed(list(KEYS), [])
+    for _ in range(20):
+        reclaimer.step()
+    assert len(spans) == 1
+    scans.lost_s = 1.0
+    reclaimer.step()
+    assert len(spans) == 2
+
+
 def test_neither_writes_nor_closing_wait_for_a_compaction(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.shards.storage.store.reclaimer.CHECK_S", 0.01)
     began, cancelled, ends = threading.Event(), threading.Event(), []
