@@ -3,7 +3,7 @@
 - ``rocks.py``: the store itself. Start reading here.
 - ``batch.py``, ``pacing.py``: writes, and when to try again if RocksDB refuses one
 - ``views.py``, ``cursors.py``: reads
-- ``reclaimer.py``, ``removals.py``, ``scan_timing.py``: compactions where rows were removed
+- ``reclaiming/``: compactions where rows were removed
 - ``layout.py``: the bytes on disk
 - ``store_writer.py``: writes the engine's batches in order, and tracks what waits for each sync
 - ``syncer.py``: the thread that makes writes durable

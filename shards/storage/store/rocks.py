@@ -67,10 +67,10 @@ from quorate.shards.storage.store.loading import check_logs, stored_replicas, to
 from quorate.shards.storage.store.log_times import LogTimes
 from quorate.shards.storage.store.notes_file import NotesFile
 from quorate.shards.storage.store.pacing import WritePacer
-from quorate.shards.storage.store.reclaimer import Reclaimer
+from quorate.shards.storage.store.reclaiming.reclaimer import Reclaimer
+from quorate.shards.storage.store.reclaiming.removals import TABLE_BYTES, Span, TableFile, tables_in
+from quorate.shards.storage.store.reclaiming.scan_timing import ScanTiming
 from quorate.shards.storage.store.recovery import prepare, repair_log, view_of_options, view_without_log
-from quorate.shards.storage.store.removals import TABLE_BYTES, Span, TableFile, tables_in
-from quorate.shards.storage.store.scan_timing import ScanTiming
 from quorate.shards.storage.store.space import DiskSpace
 from quorate.shards.storage.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds, forward
 
@@ -500,7 +500,7 @@ class _Live:
 
 
 class _Compactor:
-    """See :class:`quorate.shards.storage.store.reclaimer.Compactor`."""
+    """See :class:`quorate.shards.storage.store.reclaiming.reclaimer.Compactor`."""
 
     __slots__ = ("_families", "_listed", "_space")
 

@@ -15,10 +15,10 @@ import pytest
 from quorate.raftgroup.types import Entry, EntryKind, Index, Term
 from quorate.shards.replica.interfaces.store import Batch
 from quorate.shards.storage.store.batch import LOG, STATE
-from quorate.shards.storage.store.reclaimer import Reclaimer
-from quorate.shards.storage.store.removals import ROWS_MIN, TABLE_BYTES, Removals, Span, TableFile
+from quorate.shards.storage.store.reclaiming.reclaimer import Reclaimer
+from quorate.shards.storage.store.reclaiming.removals import ROWS_MIN, TABLE_BYTES, Removals, Span, TableFile
+from quorate.shards.storage.store.reclaiming.scan_timing import SAMPLE, ScanTiming
 from quorate.shards.storage.store.rocks import RocksStore
-from quorate.shards.storage.store.scan_timing import SAMPLE, ScanTiming
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.unit.shards.storage.store.test_store_rocks import GROUP, Opened, append, create, put
 
@@ -35,7 +35,7 @@ REMOVALS: dict[str, tuple[int, Callable[[Batch], object]]] = {
 @pytest.fixture
 def opened(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Opened]:
     """A store whose tables have rows and a log entry."""
-    monkeypatch.setattr("quorate.shards.storage.store.reclaimer.CHECK_S", 0.01)
+    monkeypatch.setattr("quorate.shards.storage.store.reclaiming.reclaimer.CHECK_S", 0.01)
     found = Opened(tmp_path / "data")
     create(found.store, GROUP)
     put(found.store, dict.fromkeys(KEYS, b"value"))
@@ -144,7 +144,7 @@ def test_slow_scans_shorten_the_rest() -> None:
 
 
 def test_neither_writes_nor_closing_wait_for_a_compaction(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.shards.storage.store.reclaimer.CHECK_S", 0.01)
+    monkeypatch.setattr("quorate.shards.storage.store.reclaiming.reclaimer.CHECK_S", 0.01)
     began, cancelled, ends = threading.Event(), threading.Event(), []
 
     def compact(family: int, span: Span) -> bool:

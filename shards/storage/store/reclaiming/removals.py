@@ -22,6 +22,8 @@ ROWS_MIN: Final = 500
 """Fewer removed rows are compacted only on a full disk. A scan steps over them in about 0.1 ms."""
 RANGE_ROWS: Final = 128
 """A removed range counts as this many rows, besides the whole cells in it."""
+_UPPER: Final = (0, 1)
+"""The levels of RocksDB whose tables overlap, so that any compaction may rewrite them all."""
 _NEIGHBOURS: Final = 8
 """A compaction takes up to this many cells on each side, so that it lasts only seconds."""
 
@@ -107,7 +109,9 @@ class Removals:
         if span is None or span.rows < ROWS_MIN:
             return None
         paid = span.rows * _BYTES_A_ROW + waited_s * _BYTES_A_SECOND + lost_s * _BYTES_A_LOST_SECOND
-        lower_bytes = sum([table.size for table in tables_in(span, self._tables) if table.level > 1])
+        lower_bytes = sum(
+            [table.size for table in tables_in(span, self._tables) if table.level not in _UPPER]
+        )
         return self._take(span) if paid >= self._upper_bytes() + lower_bytes else None
 
     def take_urgent(self, free_bytes: int) -> Span | None:
@@ -119,8 +123,7 @@ class Removals:
         return self._take(span)
 
     def _upper_bytes(self) -> int:
-        """The size of levels 0 and 1. Their tables overlap, so any compaction may rewrite them all."""
-        return sum([table.size for table in self._tables if table.level <= 1])
+        return sum([table.size for table in self._tables if table.level in _UPPER])
 
     def _densest(self) -> Span | None:
         counted = self._rows

@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from quorate.shards.storage.store.batch import LOG, STATE
-from quorate.shards.storage.store.removals import Removals, Span, TableFile
-from quorate.shards.storage.store.scan_timing import ScanTiming
+from quorate.shards.storage.store.reclaiming.removals import Removals, Span, TableFile
+from quorate.shards.storage.store.reclaiming.scan_timing import ScanTiming
 from quorate.shards.storage.store.space import DiskSpace
 
 CHECK_S: Final = 1.0
