@@ -29,7 +29,7 @@ from quorate.shards.storage.store.layout import (
     hard_state_key,
     hard_state_row,
 )
-from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 from quorate.shards.storage.store.wal import WalBatch, check_wal, read_wal, wal_files
 
 Logs = dict[GroupId, list[tuple[int, bytes]]]
@@ -84,7 +84,8 @@ class StoreModel(RuleBasedStateMachine):
     def _open(self, path: Path) -> None:
         self.path = path
         self.directory = StoreDirectory.open(path, "n1")
-        self.store = RocksStore.open(self.directory)
+        # A compaction would change the files while `kill` copies them.
+        self.store = RocksStore.open(self.directory, StoreSettings(reclaims=False))
 
     def _close(self) -> None:
         self.snapshots.clear()

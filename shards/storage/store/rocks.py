@@ -549,7 +549,7 @@ class _Compactor:
 
 def _table_file(file: Mapping[str, Any]) -> TableFile:
     first, last = file["start_key"], file["end_key"]
-    return TableFile(file["name"], file["level"], first, last, file["size"], file["num_deletions"])
+    return TableFile(file["name"], file["level"], first, last, file["size"], tombstones=file["num_deletions"])
 
 
 def _family_of(table: TableFile) -> int:
@@ -624,7 +624,6 @@ def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, i
     options.set_stats_persist_period_sec(0)
     options.set_keep_log_file_num(4)
     options.set_max_log_file_size(_MIB)
-    options.set_avoid_unnecessary_blocking_io(True)  # Otherwise the end of a scan may delete old tables.
     options.set_recycle_log_file_num(0)
     options.set_bytes_per_sync(_MIB)  # Otherwise a sync of the log may wait for a whole new table.
     buffers = {"log": settings.write_buffer_bytes, "meta": _MIB, "state": settings.write_buffer_bytes}
