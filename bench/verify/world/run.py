@@ -40,8 +40,8 @@ CHANGES_MAX: Final = 5
 """The most lasting changes of a run."""
 CLIENTS_MAX: Final = 16
 """With this many live clients, bursts use the existing ones."""
-HANG_MS: Final = 86_400_000
-"""Longer than any run: a hung disk returns only when the run heals it."""
+HANG_MS: Final = 3_600_000
+"""The longest fault that a seed file can hold. A hung disk returns when the run heals it."""
 VIOLATIONS: Final = (InvariantViolation, raft.InvariantViolation, HistoryViolation, errors.QuorateError)
 """Errors by which a run reports a violation."""
 
