@@ -109,7 +109,9 @@ def restore(
         store, store_id = place.new_store(), secrets.token_bytes(16)
         wishes = Wishes(groups, ordering=RAFT)  # The number of replicas stays, for the way back to Raft.
         try:
-            summary, restored, admission = fill(path, store, NODE_NAME, store_id, wishes, lock_wait_s)
+            summary, restored, admission = fill(
+                path, store, NODE_NAME, store_id, wishes, lock_wait_s=lock_wait_s
+            )
         except (BackupDamaged, StoreFailed):
             notice(f"the schema {schema} waits for another restore; to free it, run {journal.removal}")
             raise

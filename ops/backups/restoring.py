@@ -204,7 +204,7 @@ def _restore(
 ) -> tuple[Summary, Restored]:
     with closing(RocksStore.open(directory, OFFLINE)) as store:
         summary, restored, admission = fill(
-            path, store, directory.name, directory.store_id, wishes, lock_wait_s
+            path, store, directory.name, directory.store_id, wishes, lock_wait_s=lock_wait_s
         )
         store.sync()
     directory.raise_level(LEVEL)
@@ -228,7 +228,7 @@ def fill(
     summary = reading.summary()
     now_s = time.time()
     cluster_id = successor_id(bytes.fromhex(summary.cluster), int(now_s * 1000))
-    restored = restoring.finish(name, store_id, cluster_id, now_s, wishes, lock_wait_s)
+    restored = restoring.finish(name, store_id, cluster_id, now_s, wishes, lock_wait_s=lock_wait_s)
     info = NodeInfo(NodeId(restored.node), name, "", "", store_id)
     return summary, restored, sole_admission(restored.cluster_id, info, ReplicaId(restored.replica))
 

@@ -207,7 +207,7 @@ class Applier:
             self.session_table,
             self._histories,
             self.comparing,
-            Guard(group, self._context, self._tables, self.comparing),
+            guard=Guard(group, self._context, self._tables, self.comparing),
         )
         self.unsent: Final = UnsentMarks(
             self._execution, self.session_table, self._instances, self._tables, slots

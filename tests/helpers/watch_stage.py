@@ -72,6 +72,7 @@ class StagedDriver:
         self.applier = applier
         self.applying = StagedApplying()
         self.replica = StagedReplica()
+        self.is_sidelined = False
 
 
 class StagedClients:

@@ -339,7 +339,7 @@ class Survivor:
             with closing(self._applier(stored, self._store)) as applier:
                 flush = partial(self._flush, applier, stored)
                 for type_, prefix in instances(state, applier.slots.owned()):
-                    revoke_short(applier, state, type_, prefix, lock_wait_s or 0.0, flush)
+                    revoke_short(applier, state, type_, prefix, lock_wait_s or 0.0, flush=flush)
 
     def _drop_foreign(self, owners: list[int]) -> None:
         """Deletes a group's copy of slots that moved to another one after its replica had stopped. The group
