@@ -79,7 +79,7 @@ class GrpcPort:
         if system is None or not self._ready.is_set():
             return "the node is not ready yet"
         if system.is_sidelined:
-            return "the disk of the node hangs"
+            return ""  # It reaches a majority, and forwards calls. Programs that left would lose their locks.
         return "" if system.replica.has_leader else "the node has no contact with a majority of the cluster"
 
     def connect(
@@ -102,10 +102,11 @@ class GrpcPort:
         if address == self._address:
             return self._connect(login.caller)
         shard_map, own = self._engine.shard_map, self._engine.node
-        if shard_map is None or all(
+        has_all_groups = shard_map is None or all(
             group == SYSTEM_GROUP or any(node == own for _, node in info.replicas)
             for group, info in shard_map.groups.items()
-        ):
+        )
+        if has_all_groups and not self._engine.hung_disks.is_sidelined:  # Only watches need a replica.
             raise ConnectionRefusedError("other nodes are reached through this one")
         credentials = self.port.door.gate.credentials
         return await dial_for(login.caller, login.token, address, credentials, self._narrows)

@@ -62,10 +62,12 @@ class LocalView:
 
     @property
     def driver(self) -> GroupDriver | None:
-        """This node's replica of the key space's group, if it has one that votes."""
+        """This node's replica of the key space's group, if it has one that votes and follows the log."""
         group = self._group()
         driver = None if group is None else self._engine.groups.get(group)
-        return driver if driver is not None and driver.replica.is_voter and not driver.is_halted else None
+        if driver is None or driver.is_halted or driver.is_sidelined:
+            return None
+        return driver if driver.replica.is_voter else None
 
     def patience(self) -> float:
         """The factor for timeouts, by the election timeout."""

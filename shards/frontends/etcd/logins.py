@@ -101,7 +101,9 @@ class Logins:
             try:
                 caller = await self._gate.identify(peer.caller, peer.token, needs_news=not is_local)
             except Denied as denied:
-                if denied.denial.cause != Cause.NO_NEWS or trio.current_time() >= due_s:
+                # If other nodes know the users already, the client should not wait for this one.
+                may_wait = trio.current_time() < due_s and not self._gate.has_missed_users
+                if denied.denial.cause != Cause.NO_NEWS or not may_wait:
                     raise self._failure(denied) from None
                 await trio.sleep(_PAUSE_S)
                 caller = self._known(peer, is_local=is_local)

@@ -27,8 +27,8 @@ from quorate.shards.frontends.grpc.wire.status import Status
 CHECK_S: Final = 1.0
 """How often the node checks that it can still get events."""
 NO_EVENTS: Final = (
-    "etcdserver: this node has no replica of the key space, and with access control it needs TLS to get"
-    " events from other nodes; use another endpoint, or give the nodes certificates"
+    "etcdserver: this node has no working replica of the key space, and with access control it needs TLS to"
+    " get events from other nodes; use another endpoint, or give the nodes certificates"
 )
 
 
