@@ -45,47 +45,51 @@ class Guard:
         """Executes a command, unless the state machine is stopped."""
         if self._comparing.is_stopped(instance):
             return Code.MACHINE_FAILED, self._comparing.objection(instance)
-        return self._answer(instance, partial(instance.machine.apply, context, op, args, body), False)
+        return self._answer(instance, partial(instance.machine.apply, context, op, args, body), None)
 
     def query(self, instance: Instance, op: int, args: list[Any], body: bytes) -> Result:
         """Answers a query."""
-        return self._answer(instance, partial(instance.machine.query, self._context, op, args, body), True)
+        function = partial(instance.machine.query, self._context, op, args, body)
+        return self._answer(instance, function, hash((op, repr(args), body)))
 
     def hook(self, context: HostContext, instance: Instance, method: Any, *args: Any) -> Any:
         """Calls a method for which no client waits. Raises :class:`CallFailed`, or the method's error."""
-        return self._run(instance, partial(method, context, *args), False)
+        return self._run(instance, partial(method, context, *args), None)
 
-    def _answer(self, instance: Instance, function: Any, is_query: bool) -> Result:
+    def _answer(self, instance: Instance, function: Any, query: int | None) -> Result:
         try:
-            code, text = self._run(instance, function, is_query)
+            code, text = self._run(instance, function, query)
         except CallFailed as failed:
             return Code.MACHINE_FAILED, str(failed).encode(errors="replace")
         return code, text
 
-    def _run(self, instance: Instance, function: Any, is_query: bool) -> Any:
+    def _run(self, instance: Instance, function: Any, query: int | None) -> Any:
         """Runs a call, and turns an exception such as SystemExit into :class:`CallFailed`.
 
         The program around an embedded node may have raised it in a signal handler, and must then get it. A
         state machine is deterministic, so the exception is its own only if a second run raises it again."""
         context, watchdog = self._context, WATCHDOG.get()
-        value, error = self._attempt(instance, function, is_query)
+        value, error = self._attempt(instance, function, query)
         if error is None:
             return value
         may_be_foreign = watchdog is None or watchdog.shares_signals
-        if may_be_foreign and type(self._attempt(instance, function, is_query)[1]) is not type(error):
+        if may_be_foreign and type(self._attempt(instance, function, query)[1]) is not type(error):
             raise error
         raise CallFailed(f"{type(error).__name__} in {instance.machine.place(context, error)}")
 
-    def _attempt(self, instance: Instance, function: Any, is_query: bool) -> tuple[Any, BaseException | None]:
-        """Returns the result of a call, or an exception of it that would end the node."""
+    def _attempt(
+        self, instance: Instance, function: Any, query: int | None
+    ) -> tuple[Any, BaseException | None]:
+        """Returns the result of a call, or an exception of it that would end the node. ``query`` is None
+        for a call that may write; see ``Call.query``."""
         context, watchdog = self._context, WATCHDOG.get()
-        events = context.events_numbered()
+        events, is_query = context.events_numbered(), query is not None
         try:
             if watchdog is None:
                 return function(), None
             name, kind = self._comparing.name(instance), instance.config.decode(errors="replace")
             call = Call(name, kind, self._group, context.revision, context.group_time_ms)
-            call.is_query = is_query
+            call.query = query
             call.is_limited = is_query or context.level >= LEVEL_OF_INTERRUPTIONS
             if not watchdog.forbids(call, instance.key[1].revision):
                 return watchdog.run(call, function), None

@@ -29,7 +29,8 @@ class Call:
         self.group = group
         self.revision = revision
         self.log_time_ms = log_time_ms
-        self.is_query = False
+        self.query: int | None = None
+        """For a query, the hash of its method and arguments."""
         self.is_limited = True
         """Whether the watchdog may interrupt it."""
         self.is_shielded = True
@@ -38,6 +39,11 @@ class Call:
         """Returns whether its time is up. The watchdog sets it."""
         self.interruption: Interrupted | None = None
         """The first one, whose traceback has the slow line."""
+
+    @property
+    def is_query(self) -> bool:
+        """Whether the call only reads."""
+        return self.query is not None
 
     def check(self) -> None:
         """Raises :class:`Interrupted` if the time is up, unless the host's code runs."""

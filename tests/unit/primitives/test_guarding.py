@@ -265,6 +265,18 @@ def test_many_slow_queries_take_bounded_time_and_stop_nothing(clock: Clock) -> N
     assert machine.call("fill", 1).code == Code.OK
 
 
+def test_the_retry_of_an_interrupted_query_does_not_block_the_node_again(clock: Clock) -> None:
+    LIBRARY[0] = lambda: [clock.compute(1 / 64) for _ in range(1000)]
+    machine = risky(Group())
+    for _ in range(4):
+        assert look(machine).code == Code.MACHINE_FAILED
+        clock.idle_s += 10
+    assert clock.cpu_s < 2.5
+    clock.idle_s += machine_watchdog.RETRIED_S
+    LIBRARY[0] = lambda: clock.compute(1)
+    assert look(machine).code == Code.OK
+
+
 def test_an_operator_stops_a_machine_from_a_revision_on_but_not_its_successor() -> None:
     group = Replicas()
     machine = risky(group)
