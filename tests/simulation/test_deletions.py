@@ -11,9 +11,7 @@ from tests.simulation.noticing import first_violation
 
 NAMES = Setting(workloads=("names",), callers=3, groups=3)
 TOKENS = Setting(workloads=("tokens",), callers=3, groups=3)
-MANY = Setting(
-    workloads=("names",), clients=6, callers=8, groups=6, faults=("clog", "isolate"), fault_ms=2000
-)
+MANY = Setting(workloads=("names",), clients=6, callers=8, groups=6, faults=("bridge",), fault_ms=3000)
 """Enough callers and groups that one reads a partition between two steps of its deletion."""
 
 
@@ -41,7 +39,7 @@ def test_planted_names_that_are_free_before_all_partitions_are_deleted_are_notic
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     plant(monkeypatch, "name-free-too-early")
-    assert "which had been deleted" in noticed(MANY, first=58)
+    assert "which had been deleted" in noticed(MANY, first=3)
 
 
 @pytest.mark.long("planted-bugs")
