@@ -189,9 +189,9 @@ def restore(
     )
     if restored.etcd:
         notice(
-            f"etcd's locks and leader keys belong again to their holders of {moment(summary.time)}: keep "
-            "their clients, such as Patroni, away until you have deleted those keys, or a previous leader "
-            "takes over"
+            "etcd's leases of up to 5 minutes, or up to --lock-wait, are revoked; with longer ones, leader "
+            f"keys belong again to their holders of {moment(summary.time)}: delete such keys before their "
+            "clients connect"
         )
     if restored.tokens:
         notice(
