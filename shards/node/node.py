@@ -24,7 +24,7 @@ from __future__ import annotations
 import gc
 import socket
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from functools import partial
 from typing import NamedTuple
 
@@ -99,11 +99,10 @@ async def run_node(
         load_machines(config.machines)
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
-    watching = watching_machines(config.stopped_machines, handles_signals=config.owns_process)
     try:
         with (
             short_pauses() if config.owns_process else nullcontext(),
-            watching if config.machines else nullcontext(),
+            _watching(config) if prepared is None else nullcontext(),
             platform.open_store(config) as storage,
             closing(platform.network.poller()) as poller,
             _opened_files(config) if prepared is None else nullcontext(prepared) as files,
@@ -134,8 +133,15 @@ def prepared_node(config: NodeConfig) -> Iterator[NodeFiles]:
     import_servers(config)
     if config.tracing:
         span_maker(config, SystemClock())
-    with _opened_files(config) as files:
+    # One watchdog serves all takeovers, so it remembers which call has blocked this process.
+    with _watching(config), _opened_files(config) as files:
         yield files
+
+
+def _watching(config: NodeConfig) -> AbstractContextManager[None]:
+    if not config.machines:
+        return nullcontext()
+    return watching_machines(config.stopped_machines, handles_signals=config.owns_process)
 
 
 async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) -> None:

@@ -35,8 +35,8 @@ QUERY_MIN_S: Final = 0.05
 QUERY_DEBT_MAX_S: Final = 4.0
 """Up to this debt, a query gets at least ``QUERY_MIN_S``. Above it, queries fail at once."""
 RETRIED_S: Final = 60.0
-"""For this long, a query that was interrupted gets only ``QUERY_MIN_S``. Its client took the busy node for a
-dead one, and sends the query to each new leader."""
+"""For this long, a call that was interrupted gets only ``QUERY_MIN_S``. A busy node passes for a dead one, so
+the call comes again: a client resends its query, and on PostgreSQL each takeover replays the command."""
 STUCK_S: Final = 5.0
 """After this time, the log names a call."""
 _REPEAT_S: Final = 0.05
@@ -73,8 +73,8 @@ class _Watchdog:
         self._running: Call | None = None
         self._debts: Final[dict[tuple[str, int | None], tuple[float, float]]] = {}
         """By class, and for commands by group: the debt, and the ``_repaid_s`` at which it was noted."""
-        self._interrupted: dict[tuple[str, int | None], float] = {}
-        """By state machine and query: when it was interrupted."""
+        self._interrupted: dict[tuple[str, int], float] = {}
+        """By the ``_identity`` of a call: when it was interrupted."""
         # The handlers stay, since other nodes of this process may need them. Only calls set the timers.
         self._interrupts: Final = is_main and _is_free(signal.SIGVTALRM, signal.ITIMER_VIRTUAL)
         if self._interrupts:
@@ -96,7 +96,7 @@ class _Watchdog:
             raise Interrupted
         least_s = QUERY_MIN_S if call.is_query else SLOW_S
         limit_s = min(CALL_S, max(least_s, DEBT_S - debt_s)) if call.is_limited else math.inf
-        if monotonic() < self._interrupted.get((call.name, call.query), -math.inf) + RETRIED_S:
+        if monotonic() < self._interrupted.get(_identity(call), -math.inf) + RETRIED_S:
             limit_s = QUERY_MIN_S
         earliest, began = monotonic() + limit_s, thread_time()
         call.is_late = lambda: monotonic() >= earliest and thread_time() - began >= limit_s  # Cheaper first.
@@ -116,7 +116,7 @@ class _Watchdog:
             if call.is_limited and used_s >= min(SLOW_S, limit_s):
                 self._debts[key] = (debt_s + min(used_s, CALL_S), _repaid_s(call))
         if used_s >= limit_s:
-            if call.is_query and limit_s > QUERY_MIN_S:
+            if limit_s > QUERY_MIN_S:
                 self._note_interrupted(call)
             raise call.interruption or Interrupted()
         return value
@@ -124,7 +124,7 @@ class _Watchdog:
     def _note_interrupted(self, call: Call) -> None:
         now_s = monotonic()
         self._interrupted = {key: at_s for key, at_s in self._interrupted.items() if now_s < at_s + RETRIED_S}
-        self._interrupted[call.name, call.query] = now_s
+        self._interrupted[_identity(call)] = now_s
 
     def _set_timers(self, interrupt_s: float, dump_s: float) -> None:
         if self._interrupts:
@@ -150,6 +150,10 @@ def _unshielded(call: Call, function: Callable[[], Any]) -> Any:
         return eval(code, {"function": function})
     finally:
         call.is_shielded = True
+
+
+def _identity(call: Call) -> tuple[str, int]:
+    return call.name, call.revision if call.query is None else call.query
 
 
 def _advice(call: Call) -> str:

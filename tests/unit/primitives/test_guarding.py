@@ -277,6 +277,13 @@ def test_the_retry_of_an_interrupted_query_does_not_block_the_node_again(clock: 
     assert look(machine).code == Code.OK
 
 
+def test_the_replay_of_an_interrupted_command_does_not_block_the_process_again(clock: Clock) -> None:
+    LIBRARY[0] = lambda: [clock.compute(1 / 64) for _ in range(1000)]
+    for _ in range(4):
+        work(Group(), "command")
+    assert clock.cpu_s < 2.5
+
+
 def test_an_operator_stops_a_machine_from_a_revision_on_but_not_its_successor() -> None:
     group = Replicas()
     machine = risky(group)
