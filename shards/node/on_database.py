@@ -56,6 +56,7 @@ from quorate.shards.storage.store.syncer import EventLoop, SyncRequests
 STOP_S: Final = 1.5
 """How long a process that stops waits for the database."""
 _WAIT_S: Final = 0.01
+_DISK_CHECK_S: Final = 0.5
 
 Beside = Callable[[RunningNode], Awaitable[None]]
 """Runs beside the node, each time that it has started."""
@@ -173,6 +174,8 @@ class _Host:
         self._tenure: _Tenure | None = None
         self.is_stopping: Final = threading.Event()
         """Set when the node has stopped for good."""
+        self._disk_in_use: Final = threading.Lock()
+        """Held while the thread of the roles writes to the cache's disk."""
         self.after_report: list[Callable[[], None]] = []
 
     async def run(
@@ -193,8 +196,17 @@ class _Host:
                         run = partial(run_node, node, platform=platform, prepared=self._files)
                         running = tenure.running = await nursery.start(run)
                         nursery.start_soon(beside, running)
+                        nursery.start_soon(self._hang_with_disk)
             finally:
                 tenure.has_ended.set()
+
+    async def _hang_with_disk(self) -> None:
+        """Blocks the event loop while a hung disk blocks the thread of the roles. No call can commit then,
+        and a standby takes over. But clients leave only a process that has fallen silent."""
+        while True:
+            await trio.sleep(_DISK_CHECK_S)
+            with self._disk_in_use:
+                pass
 
     def new_store(self) -> RocksStore:
         return self._cache.new_store()
@@ -240,7 +252,8 @@ class _Host:
 
     def looked(self, seen: Record | None) -> None:
         if seen is not None:
-            self._cache.note_seen(seen)
+            with self._disk_in_use:
+                self._cache.note_seen(seen)
         if not self.is_stopping.is_set():
             for step in self.after_report:
                 step()

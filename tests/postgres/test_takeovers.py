@@ -14,6 +14,7 @@ from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import environment, free_port
+from tests.helpers.hanging_disks import hanging_while
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -44,6 +45,27 @@ def test_a_program_keeps_its_lock_and_its_watch_through_a_kill_a_stop_and_a_free
                 assert other.lock("nightly").try_acquire() is None
         with client.lock("nightly") as later:
             assert later.token > grant.token
+
+
+@pytest.mark.long("faults", but_first=True)
+@pytest.mark.parametrize("hung", ["writes", "syncs"])
+def test_a_program_moves_to_the_standby_when_the_disk_of_the_cache_hangs(cluster, tmp_path, hung):
+    switch = tmp_path / "hang"
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in hanging_while(switch, writes=hung == "writes").items():
+            patch.setenv(name, value)
+        cluster.start(0)
+    cluster.start(1)
+    with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client, client.lock("kept"):
+        switch.touch()
+        try:
+            for _ in range(400):  # More than the store's write buffers hold.
+                client.value("large").set(bytes(500_000), timeout=GUARD_S)
+                if client.status()["database"]["name"] == "p1":
+                    break
+            assert client.status()["database"]["name"] == "p1"
+        finally:
+            switch.unlink()
 
 
 def test_a_process_that_stops_hands_over_without_a_wait(server, tmp_path):

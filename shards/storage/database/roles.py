@@ -421,6 +421,9 @@ class Roles:
             elif began_us // 1000 < starts_until_ms and not writer.has_unsent:
                 # The node writes nothing while it starts, and standbys would take that for its death.
                 writer.add_empty()
+            if not writer.has_unsent and self.look and self.look.head.seq > writer.acknowledged.seq:
+                # A standby has taken over. A node whose disk hangs has no append of its own that could fail.
+                writer.add_empty()
             try:
                 while writer.has_unsent:
                     # Taken before the append: it proves nothing for reads that arrive while it is under way.
