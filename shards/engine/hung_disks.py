@@ -100,8 +100,8 @@ class HungDisks:
         *,
         peer_sidelined: Callable[[NodeId, bool], None],
     ) -> None:
-        """``present``: this node and the peers that are up. ``peer_sidelined`` is told whether a peer has
-        sidelined replicas."""
+        """``present``: this node and the peers that are up. ``peer_sidelined`` takes a peer, and whether
+        that peer has sidelined replicas."""
         self._node: Final = context.node
         self._groups: Final = context.groups
         self._connected: Final = context.connected_peers

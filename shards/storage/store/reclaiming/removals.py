@@ -115,8 +115,8 @@ class Removals:
         return self._take(span) if paid >= self._upper_bytes() + lower_bytes else None
 
     def take_urgent(self, free_bytes: int) -> Span | None:
-        """The same on a full disk, where any removal counts: a single row may be large. But a few rows do not
-        justify a compaction that may run out of space."""
+        """Returns the span to compact on a full disk, and forgets its counts. Any removal counts, since a
+        single row may be large. But a few rows do not justify a compaction that may run out of space."""
         span = self._densest()
         if span is None or (span.rows < RANGE_ROWS and self._upper_bytes() > free_bytes):
             return None
