@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.primitives.errors import QuorateError
 from tests.helpers.nodeprocess import a_cluster
+from tests.helpers.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 MODULE = """import itertools, re, quorate
@@ -55,8 +55,7 @@ def test_a_regular_expression_stops_its_machine_everywhere(tmp_path: Path, order
             with client.lock("kept"), pytest.raises(QuorateError, match="too much CPU time"):
                 machine.call("match", 99)
             for name in NAMES:
-                while not (alarms := cluster.status(name=name)["alarms"]):
-                    time.sleep(0.05)
+                alarms = wait_until(lambda name=name: cluster.status(name=name)["alarms"])
                 assert alarms[0]["differs"].endswith("Sluggish.match, line 10")
                 assert "Sluggish.match, line 10" in cluster.nodes[name].said()
             assert machine.ask("matched") == [1]
@@ -73,8 +72,9 @@ def test_the_log_says_how_to_stop_a_call_that_cannot_be_interrupted(tmp_path: Pa
             with pytest.raises(TimeoutError):
                 machine.call("search", timeout=2)
             nodes = cluster.nodes.values()
-            while not (advice := re.search(r"--stop-machine \S+@\d+(?=>)", "".join(n.said() for n in nodes))):
-                time.sleep(0.05)
+            advice = wait_until(
+                lambda: re.search(r"--stop-machine \S+@\d+(?=>)", "".join(n.said() for n in nodes))
+            )
             cluster.kill(*NAMES)
             cluster.start(*NAMES, more=[*FLAGS, *advice[0].split()], folder=tmp_path)
             cluster.wait_until_ready(*NAMES)
@@ -107,8 +107,9 @@ def test_recover_gets_past_a_slow_call_in_the_log(tmp_path: Path) -> None:
                 client.machine("slow", kind="Sluggish").call("create")
             with pytest.raises(TimeoutError):
                 client.machine("slow", kind="Sluggish").call("match", 99, timeout=2)
-            while not (stuck := [name for name in NAMES if "--stop-machine" in cluster.nodes[name].said()]):
-                time.sleep(0.05)
+            stuck = wait_until(
+                lambda: [name for name in NAMES if "--stop-machine" in cluster.nodes[name].said()]
+            )
             cluster.kill(*NAMES)
         (tmp_path / "sluggish.py").write_text(MODULE)
         survivor = stuck[0]
@@ -117,6 +118,5 @@ def test_recover_gets_past_a_slow_call_in_the_log(tmp_path: Path) -> None:
         assert "Sluggish.match, line 10" in done.stderr
         cluster.start(survivor, more=FLAGS, folder=tmp_path)
         cluster.wait_until_ready(survivor)
-        while not (alarms := cluster.status(name=survivor)["alarms"]):
-            time.sleep(0.05)
+        alarms = wait_until(lambda: cluster.status(name=survivor)["alarms"])
         assert alarms[0]["machine"] == "slow"

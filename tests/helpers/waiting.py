@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import trio
 
@@ -21,12 +22,13 @@ _TESTS = str(Path(__file__).parents[1])
 
 def wait_until(
     holds: Callable[[], object], seconds: float = GUARD_S, state: Callable[[], object] = lambda: ""
-) -> None:
-    """Checks until the condition holds. Fails after ``seconds``, with the ``state`` that it found."""
+) -> Any:
+    """Returns the first true result of ``holds``. Fails after ``seconds``, with the ``state`` it found."""
     deadline = time.monotonic() + seconds
-    while not holds():
+    while not (result := holds()):
         assert time.monotonic() < deadline, state()
         time.sleep(PAUSE_S)
+    return result
 
 
 async def wait_for_count(count: Callable[[], int], goal: int) -> None:
