@@ -241,6 +241,8 @@ class Etcd(Way):
         self._has_password = itertools.cycle((False, True))
 
     def cut_off(self, cause, use):
+        if use == "call" and cause in ("expiry", "revocation"):
+            return {Status.UNAVAILABLE}  # A write in flight may have taken effect, so it is not refused.
         return {CLOSED} if (cause, use) == ("quota", "watch") else set()  # etcd cancels the one watch.
 
     def port(self, namespace):
