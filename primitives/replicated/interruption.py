@@ -47,7 +47,7 @@ class Call:
 
     def check(self) -> None:
         """Raises :class:`Interrupted` if the time is up, unless the host's code runs."""
-        if not self.is_shielded and self.is_late():
+        if self.is_late() and not self.is_shielded:
             error = Interrupted()
             self.interruption = self.interruption or error
             raise error

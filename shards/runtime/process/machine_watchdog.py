@@ -1,8 +1,9 @@
 """Limits the CPU time of users' state machines, and names the calls that it cannot interrupt.
 
 A call checks its time at each counted step and table access. On the main thread, a signal checks it as well,
-which also reaches libraries and regular expressions. Only the thread's own CPU time counts, so a paused or
-starved node interrupts nothing.
+which also reaches libraries and regular expressions. A call's time is the time in which it uses the CPU or
+waits for it: other clients' leases run out just as fast on a node with a fraction of a core. A pause of the
+process does not count, and each call gets a minimum of CPU time, however long that takes.
 
 A thread logs a call that still goes on. But C code may keep the interpreter's lock, and then only
 ``faulthandler`` can write. It prints nothing but stacks, so each call runs below a line of code whose file
@@ -26,11 +27,11 @@ from quorate.primitives.replicated.interruption import RUNNING, WATCHDOG, Call, 
 from quorate.shards.logs import log
 
 CALL_S: Final = 2.0
-"""CPU time of one call."""
+"""Time of one call."""
 SLOW_S: Final = 0.5
-"""A longer call is slow, and adds to the debt of its class. A command always gets this much time."""
+"""A longer call is slow, and adds to the debt of its class. A command always gets this much CPU time."""
 DEBT_S: Final = 3.0
-"""CPU time that a burst of slow calls shares. Locks with the default timeout outlast it."""
+"""Time that a burst of slow calls shares. Locks with the default timeout outlast it."""
 QUERY_MIN_S: Final = 0.05
 QUERY_DEBT_MAX_S: Final = 4.0
 """Up to this debt, a query gets at least ``QUERY_MIN_S``. Above it, queries fail at once."""
@@ -39,8 +40,10 @@ RETRIED_S: Final = 60.0
 the call comes again: a client resends its query, and on PostgreSQL each takeover replays the command."""
 STUCK_S: Final = 5.0
 """After this time, the log names a call."""
-_REPEAT_S: Final = 0.05
-"""Interval of the signal, once a call's time is up."""
+_TICK_S: Final = 0.025
+"""CPU time between two signals."""
+_PAUSE_S: Final = 0.75
+"""A longer wait within one tick is a pause, and no shortage of CPU time."""
 _LOOKS: Final = 5
 """The thread sees a call this often before it logs it. A pause of the process counts only once."""
 _STDERR: Final = 2
@@ -61,6 +64,28 @@ def watching_machines(stopped: Iterable[str], *, handles_signals: bool) -> Itera
         ended.set()
         thread.join()
         WATCHDOG.reset(token)
+
+
+class _Stopwatch:
+    """Measures a call, which may take ``limit_s``, but gets at least ``least_s`` of CPU time."""
+
+    def __init__(self, limit_s: float, least_s: float) -> None:
+        self._limit_s, self._least_s = limit_s, min(least_s, limit_s)
+        self._read_s, self._began_cpu_s = monotonic(), thread_time()
+        self._cpu_s = self.taken_s = 0.0
+
+    def has_taken(self, seconds: float) -> bool:
+        """Whether the call has taken this long, and has had its minimum of CPU time."""
+        passed_s = monotonic() - self._read_s
+        if passed_s >= _TICK_S:  # Reading the CPU time takes a system call.
+            used_s = thread_time() - self._began_cpu_s - self._cpu_s
+            self._read_s += passed_s
+            self._cpu_s += used_s
+            self.taken_s += passed_s if passed_s - used_s < _PAUSE_S else used_s
+        return self.taken_s >= seconds and self._cpu_s >= self._least_s
+
+    def is_late(self) -> bool:
+        return self.has_taken(self._limit_s)
 
 
 class _Watchdog:
@@ -98,12 +123,12 @@ class _Watchdog:
         limit_s = min(CALL_S, max(least_s, DEBT_S - debt_s)) if call.is_limited else math.inf
         if monotonic() < self._interrupted.get(_identity(call), -math.inf) + RETRIED_S:
             limit_s = QUERY_MIN_S
-        earliest, began = monotonic() + limit_s, thread_time()
-        call.is_late = lambda: monotonic() >= earliest and thread_time() - began >= limit_s  # Cheaper first.
+        stopwatch = _Stopwatch(limit_s, least_s)
+        call.is_late = stopwatch.is_late
         value: Any = None
         token, self._running = RUNNING.set(call), call
         try:
-            self._set_timers(limit_s if call.is_limited else 0, STUCK_S)
+            self._set_timers(_TICK_S if call.is_limited else 0, STUCK_S)
             value = _unshielded(call, function)
         except BaseException as error:
             if isinstance(error, InvariantViolation) or not call.is_late():
@@ -112,10 +137,9 @@ class _Watchdog:
             RUNNING.reset(token)
             self._running = None
             self._set_timers(0, 0)
-            used_s = thread_time() - began
-            if call.is_limited and used_s >= min(SLOW_S, limit_s):
-                self._debts[key] = (debt_s + min(used_s, CALL_S), _repaid_s(call))
-        if used_s >= limit_s:
+            if call.is_limited and stopwatch.has_taken(min(SLOW_S, limit_s)):
+                self._debts[key] = (debt_s + min(stopwatch.taken_s, CALL_S), _repaid_s(call))
+        if call.is_late():
             if limit_s > QUERY_MIN_S:
                 self._note_interrupted(call)
             raise call.interruption or Interrupted()
@@ -171,7 +195,7 @@ def _repaid_s(call: Call) -> float:
 def _interrupt(*_: object) -> None:
     call = RUNNING.get()
     if call is not None:
-        signal.setitimer(signal.ITIMER_VIRTUAL, _REPEAT_S)
+        signal.setitimer(signal.ITIMER_VIRTUAL, _TICK_S)
         call.check()
 
 

@@ -81,6 +81,12 @@ class Clock:
         self.cpu_s += seconds
         signal.raise_signal(signal.SIGVTALRM)
 
+    def starve(self, seconds: float, share: float) -> None:
+        """Computes for this CPU time, on a share of a core."""
+        for _ in range(int(seconds * 32)):
+            self.idle_s += (1 / share - 1) / 32
+            self.compute(1 / 32)
+
 
 @pytest.fixture(autouse=True)
 def watched() -> Iterator[None]:
@@ -223,11 +229,30 @@ def test_below_its_level_only_queries_are_interrupted(clock: Clock) -> None:
 
 def test_a_pause_interrupts_nothing(clock: Clock) -> None:
     def pause() -> None:
+        clock.compute(1.5)
         clock.idle_s += 60
         clock.compute(0)
 
     LIBRARY[0] = pause
     assert risky(Group()).call("work").code == Code.OK
+
+
+@pytest.mark.parametrize(("how", "share"), [("command", 1 / 4), ("timer", 1 / 2), ("query", 1 / 16)])
+def test_a_slow_call_blocks_a_starved_node_no_longer_than_another(
+    clock: Clock, how: str, share: float
+) -> None:
+    LIBRARY[0] = lambda: clock.starve(60, share)
+    if how == "query":
+        assert look(risky(Group())).code == Code.MACHINE_FAILED
+    else:
+        work(Group(), how)
+    assert clock.cpu_s + clock.idle_s == machine_watchdog.CALL_S
+
+
+def test_a_starved_node_finishes_a_command_that_needs_little_cpu_time(clock: Clock) -> None:
+    LIBRARY[0] = lambda: clock.starve(0.45, 1 / 16)
+    machine = risky(Group())
+    assert {machine.call("work").code for _ in range(5)} == {Code.OK}
 
 
 def test_the_host_finishes_its_work_before_an_interruption(clock: Clock) -> None:
