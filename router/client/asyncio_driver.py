@@ -91,10 +91,14 @@ class AsyncioDriver(ClientDriver):
         self._loop: Final = asyncio.get_running_loop()
         self._dials: Final[dict[int, asyncio.Task[None]]] = {}
         self._is_due = False
-        """Whether the pump runs in the next pass of the event loop."""
+        """Whether the pump has to poll."""
+        self._is_scheduled = False
+        """Whether the pump is in the event loop's queue. It always is while it is due."""
         self._timer: asyncio.TimerHandle | None = None
         self._armed_ms = 0
         """When the timer runs the pump."""
+        self._has_groups = False
+        """Whether the session had groups when that was decided."""
         self._is_stopped = True
         self._failure: Exception | None = None
         self.kept: KeptTask
@@ -107,7 +111,7 @@ class AsyncioDriver(ClientDriver):
         return runs_here(self._loop)
 
     def begin(self) -> int:
-        if not self.is_in_own_loop():
+        if not runs_here(self._loop):
             raise self._misplaced(
                 "the client belongs to another asyncio loop; connect in this one, use"
                 " `asyncio.run_coroutine_threadsafe` to call it in its own, or `quorate.blocking.connect`,"
@@ -149,25 +153,32 @@ class AsyncioDriver(ClientDriver):
     # --- The pump -------------------------------------------------------------------------------------
 
     def wake(self) -> None:
-        if not self._is_due and not self._is_stopped:
-            self._is_due = True
+        self._is_due = True
+        if not self._is_scheduled:
+            self._schedule()
+
+    def _schedule(self) -> None:
+        if not self._is_stopped:
+            self._is_scheduled = True
             self._loop.call_soon(self._pump)
 
     def _pump(self) -> None:
-        self._is_due = False
-        if not self._is_stopped:
+        self._is_scheduled = False
+        if self._is_due and not self._is_stopped:
+            self._is_due = False
             self._guarded(self._turn)
 
     def _turn(self) -> None:
         """Polls the core, and sets the timer for the next poll. Keeps a timer that is early enough: waking
         for nothing costs less."""
-        wake_ms, now_ms = self._poll(), self.clock()
-        if self.core.groups:
-            wake_ms = min(wake_ms, now_ms + SLEEP_MS_MAX)
-        if self._timer is None or wake_ms < self._armed_ms:
+        wake_ms, has_groups = self._poll(), bool(self.core.groups)
+        if self._timer is None or wake_ms < self._armed_ms or has_groups is not self._has_groups:
             if self._timer is not None:
                 self._timer.cancel()
-            self._armed_ms = wake_ms
+            now_ms = self.clock()
+            if has_groups:
+                wake_ms = min(wake_ms, now_ms + SLEEP_MS_MAX)
+            self._armed_ms, self._has_groups = wake_ms, has_groups
             seconds = max(0.001, (wake_ms - now_ms) / 1000)
             self._timer = self._loop.call_later(seconds, self._expire)
             self._guard_timer(seconds, partial(self._loop.call_soon_threadsafe, self._expire))
@@ -222,8 +233,7 @@ class AsyncioDriver(ClientDriver):
         self.core.connected(self.clock(), connection)
         self.wake()
         link.start(
-            lambda data: self._guarded(self._received, connection, data),
-            lambda reason: self._guarded(self._lost, connection, reason),
+            partial(self._guarded, self._received, connection), partial(self._guarded, self._lost, connection)
         )
 
     def _received(self, connection: int, data: bytes) -> None:
@@ -233,7 +243,12 @@ class AsyncioDriver(ClientDriver):
         was_connected = core.is_connected
         core.received(self.clock(), connection, data)
         if was_connected:
+            had_calls = bool(self._waiting)
             self._turn()
+            if had_calls and not self._waiting and not self._is_scheduled:
+                # The pump then runs right after the woken tasks, so their next calls need no further pass of
+                # the event loop. While other answers are due, that would split the next batch.
+                self._schedule()
             return
         self.wake()
         if core.is_connected:

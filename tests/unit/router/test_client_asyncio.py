@@ -235,3 +235,18 @@ def test_a_forked_child_neither_uses_nor_disturbs_its_parents_connections(loop: 
         trio.run(main)
     else:
         asyncio.run(main())
+
+
+def test_a_call_that_follows_an_answer_leaves_in_the_same_pass_of_the_loop(run: Callable[..., Any]) -> None:
+    async def main() -> None:
+        async with serving(ModelCluster()) as server, quorate.connect(server.url) as client:
+            counter, sends = client.counter("c"), []
+            await counter.increment()
+            await counter.increment()
+            asyncio.get_running_loop().call_soon(
+                lambda: sends.extend(c.sends for c in client.driver._waiting)
+            )
+            await counter.increment()
+            assert sends == [1]
+
+    run(main())
