@@ -66,6 +66,7 @@ _ELSEWHERE: Final = {
     "quorate.primitives.handles.watching": ("Watch",),
     "quorate.router.tls.certificates": ("Tls",),
     "quorate.router.client.client": ("Client", "Session", "connect"),
+    "quorate.router.client.threads": ("run_in_thread",),
     "quorate.router.client.together": ("Together",),
     "quorate.shards.runtime.process.config": ("DirectoryInUse", "NodeFailed", "StartError"),
     "quorate.shards.node.embedded.embedding": ("embedded",),

@@ -136,6 +136,7 @@ from quorate.primitives.wire.unreadable import Unreadable as Unreadable
 from quorate.router.client.client import Client as Client
 from quorate.router.client.client import Session as Session
 from quorate.router.client.client import connect as connect
+from quorate.router.client.threads import run_in_thread as run_in_thread
 from quorate.router.client.together import Together as Together
 from quorate.router.tls.certificates import Tls as Tls
 from quorate.shards.node.embedded.embedding import embedded as embedded

@@ -5,5 +5,6 @@
 - ``driver.py``, ``trio_driver.py``, ``asyncio_driver.py``: run the session core, with sockets and timers
 - ``catalog.py``, ``admin.py``: listing and deleting primitives; requests of administrators
 - ``watches.py``, ``holds.py``: watches and leases as the handles use them
+- ``threads.py``: ``run_in_thread()``, for blocking work inside a block
 - ``outages.py``: the log messages while no node can be reached
 """

@@ -1,0 +1,88 @@
+"""Runs a blocking function in a thread that cannot outlast the block around its caller."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from traceback import format_exception
+from typing import Any, TypeVar, TypeVarTuple
+
+import anyio
+import anyio.lowlevel
+
+from quorate.primitives.runtime.frames import running_trio
+from quorate.router.client.outages import warn
+
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
+
+
+async def run_in_thread(
+    function: Callable[[*Arguments], T],
+    /,
+    *arguments: *Arguments,
+    on_cancel: Callable[[], object] | None = None,
+) -> T:
+    """Calls a blocking function in a thread, and returns its result or raises its error::
+
+        async with client.lock("billing"):
+            await quorate.run_in_thread(send_invoices, month)
+
+    If the task is cancelled, even repeatedly, the call waits for the function's end and then raises the
+    cancellation. So the block releases its lock only after the work, unlike with ``asyncio.to_thread``. The
+    function's result is then dropped, and its error is logged. A function that has not begun never runs.
+
+    ``on_cancel`` tells a running function to return early, for example ``stop.set`` of a ``threading.Event``.
+    The event loop calls it once, at the first cancellation. A lost lock cancels its block, too, but another
+    client may get that lock before the function returns.
+
+    The thread is from the pool of asyncio or trio, and has a copy of the task's context variables.
+    """
+    outcome: Future[T] = Future()
+
+    def work() -> None:
+        if outcome.set_running_or_notify_cancel():
+            try:
+                outcome.set_result(function(*arguments))
+            except BaseException as error:
+                outcome.set_exception(error)
+
+    if (trio := running_trio()) is not None:
+        to_thread: Any = partial(trio.to_thread.run_sync, abandon_on_cancel=True)
+        call_in_loop = trio.lowlevel.current_trio_token().run_sync_soon
+    else:
+        await anyio.lowlevel.checkpoint_if_cancelled()
+        asyncio = sys.modules["asyncio"]
+        to_thread, call_in_loop = asyncio.to_thread, asyncio.get_running_loop().call_soon_threadsafe
+    try:
+        await to_thread(work)
+    except (anyio.get_cancelled_exc_class(), KeyboardInterrupt) as error:
+        if outcome.cancel():
+            raise
+        first = error  # anyio would take any cancellation that is raised in this clause for its own.
+    else:
+        return outcome.result()
+    ended = anyio.Event()
+    outcome.add_done_callback(lambda _: call_in_loop(ended.set))
+    try:
+        if on_cancel is not None:
+            on_cancel()
+    finally:
+        last = await _wait_despite_cancellation(ended)
+        if (failure := outcome.exception()) is not None:
+            warn(f"the function of a cancelled run_in_thread failed:\n{''.join(format_exception(failure))}")
+    raise last or first  # A cancel scope would catch its own cancellation, and the later one would be lost.
+
+
+async def _wait_despite_cancellation(event: anyio.Event) -> BaseException | None:
+    """Returns the last interruption that has passed the shield: ``Task.cancel``, or Ctrl-C under trio."""
+    last: BaseException | None = None
+    with anyio.CancelScope(shield=True):
+        while not event.is_set():
+            try:
+                await event.wait()
+            except (anyio.get_cancelled_exc_class(), KeyboardInterrupt) as error:
+                last = error
+    return last
