@@ -27,9 +27,18 @@ def home(kind: type) -> str:
     return _homes.get(kind, kind.__module__)
 
 
+def _fields_of(kind: Any) -> dict[str, Any]:
+    """The fields of a dataclass by name; empty for any other class."""
+    if "dataclasses" not in sys.modules:  # Slow to load, but a dataclass has done that.
+        return {}
+    from dataclasses import fields, is_dataclass
+
+    return {field.name: field for field in fields(kind)} if is_dataclass(kind) else {}
+
+
 def _resolve_annotations(kind: Any) -> None:
     """``typing.get_type_hints``, pydantic and msgspec would look their names up in the public module."""
-    annotations, fields = kind.__annotations__, vars(kind).get("__dataclass_fields__", {})
+    annotations, fields = kind.__annotations__, _fields_of(kind)
     for name, annotation in annotations.items():
         text = getattr(annotation, "__forward_arg__", annotation)  # Named tuples wrap it.
         if isinstance(text, str):
@@ -46,9 +55,9 @@ def _steady_pickles(kind: Any) -> None:
     if issubclass(kind, Exception):
         kind.__setstate__ = BaseException.__setstate__
         kind.__reduce__ = lambda self: (type(self), self.args, object.__getstate__(self))
-    if "__dataclass_fields__" not in vars(kind):
+    if not _fields_of(kind):
         return
-    from dataclasses import MISSING, fields  # Slow to load, but the class has done that.
+    from dataclasses import MISSING, fields
 
     def get_state(self: Any) -> list[Any]:
         return [getattr(self, field.name) for field in fields(self)]

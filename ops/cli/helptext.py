@@ -6,6 +6,7 @@ import ast
 import inspect
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import is_dataclass
 from itertools import pairwise
 from textwrap import dedent, wrap
 from typing import Any, Final
@@ -103,7 +104,7 @@ def _fields(bundle: type[Any]) -> dict[str, str]:
     body = ast.parse(dedent(inspect.getsource(bundle))).body[0]
     assert isinstance(body, ast.ClassDef)
     base = bundle.__mro__[1]
-    found = _fields(base) if hasattr(base, "__dataclass_fields__") else {}
+    found = _fields(base) if is_dataclass(base) else {}
     for field, text in pairwise(body.body):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr):
             found[ast.unparse(field.target)] = " ".join(str(ast.literal_eval(text.value)).split())

@@ -276,7 +276,7 @@ def _stored(value: Any, path: Path, normal: bool) -> Any:
     if isinstance(value, Enum):
         return _stored(value.value, path, normal)
     if (fields := _fields(value)) is not None:
-        if _is_model(value):
+        if _is_model(type(value)):
             return _stored(_dumped(value), path, normal)
         return _stored_record(value, fields, path, normal)
     if isinstance(value, Mapping):
@@ -350,8 +350,10 @@ def _rank(stored: Any) -> tuple[int, Any]:
     return (1, stored) if type(stored) is str else (2, encode_value(stored))
 
 
-def _is_model(value: Any) -> bool:
-    return hasattr(type(value), "__pydantic_root_model__")
+def _is_model(kind: Any) -> bool:
+    """Whether a class is a model of pydantic 2."""
+    pydantic = sys.modules.get("pydantic") if hasattr(kind, "model_dump") else None
+    return pydantic is not None and issubclass(kind, pydantic.BaseModel)
 
 
 def _dumped(model: Any) -> Any:
@@ -360,11 +362,11 @@ def _dumped(model: Any) -> Any:
     try:
         return model.model_dump(round_trip=True, warnings=False, **names)
     except (TypeError, ValueError):  # pydantic cannot dump a set of models, since dicts have no hash.
-        if model.__pydantic_root_model__:
+        if isinstance(model, sys.modules["pydantic"].RootModel):
             return model.root
         declared = type(model).model_fields
         own = {name: getattr(model, name) for name, field in declared.items() if not field.exclude}
-        return own | (model.__pydantic_extra__ or {})
+        return own | (model.model_extra or {})
 
 
 def _fields(value: Any) -> dict[str, Any] | None:
@@ -374,8 +376,8 @@ def _fields(value: Any) -> dict[str, Any] | None:
     if names is None:
         return None
     found = {name: part for name in names if (part := getattr(value, name, _UNSET)) is not _UNSET}
-    if _is_model(value):
-        found |= (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
+    if _is_model(kind):
+        found |= (value.model_extra or {}) | (value.__pydantic_private__ or {})
     return found
 
 
@@ -397,11 +399,12 @@ def with_fields(value: Any, change: Callable[[Any], Any]) -> Any:
 def _field_names(kind: Any) -> tuple[str, ...] | None:
     if dataclasses.is_dataclass(kind):
         return tuple(field.name for field in dataclasses.fields(kind))
-    if hasattr(kind, "__attrs_attrs__"):
-        return tuple(field.name for field in kind.__attrs_attrs__)
+    attrs: Any = sys.modules.get("attr")  # `import attrs` loads it, too. Another package has the same name.
+    if hasattr(attrs, "has") and attrs.has(kind):
+        return tuple(field.name for field in attrs.fields(kind))
     if issubclass(kind, msgspec.Struct):
         return tuple(kind.__struct_fields__)
-    return tuple(kind.model_fields) if hasattr(kind, "__pydantic_root_model__") else None
+    return tuple(kind.model_fields) if _is_model(kind) else None
 
 
 def _difference(value: Any, back: Any, path: Path) -> str:

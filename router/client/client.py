@@ -215,12 +215,14 @@ def _driver_class() -> type[TrioDriver | AsyncioDriver]:
         from quorate.router.client.trio_driver import TrioDriver
 
         return TrioDriver
-    asyncio = sys.modules.get("asyncio")
-    if asyncio is not None and asyncio._get_running_loop() is not None:
-        from quorate.router.client.asyncio_driver import AsyncioDriver
+    try:
+        sys.modules["asyncio"].get_running_loop()
+    except (KeyError, RuntimeError):
+        text = "quorate.connect needs trio or asyncio to run; elsewhere use quorate.blocking.connect"
+        raise RuntimeError(text) from None
+    from quorate.router.client.asyncio_driver import AsyncioDriver
 
-        return AsyncioDriver
-    raise RuntimeError("quorate.connect needs trio or asyncio to run; elsewhere use quorate.blocking.connect")
+    return AsyncioDriver
 
 
 class _ClientBlock(AbstractAsyncContextManager["Client"]):

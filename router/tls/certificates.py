@@ -186,7 +186,9 @@ class Credentials:
 
 def verified_chain(tls: Any) -> list[bytes]:
     """The other end's certificate and the CAs above it, up to a trusted one, in DER format."""
-    verified = tls._sslobj.get_verified_chain()  # It is public from Python 3.13 on.
+    if hasattr(tls, "get_verified_chain"):  # From Python 3.13 on.
+        return list(tls.get_verified_chain())
+    verified = tls._sslobj.get_verified_chain()
     return [ssl.PEM_cert_to_DER_cert(raw.public_bytes()) for raw in verified]
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, fields
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Final, Literal, cast
@@ -250,7 +250,7 @@ def periodic(value: Any) -> Periodic:
 
 
 def _is_entry(value: object) -> bool:
-    return isinstance(value, dict) and {"task"} <= value.keys() <= Periodic.__dataclass_fields__.keys()
+    return isinstance(value, dict) and {"task"} <= value.keys() <= {part.name for part in fields(Periodic)}
 
 
 def _connection(conf: Any) -> tuple[str | None, Mapping[str, Any]]:
