@@ -28,6 +28,7 @@ INTERPRETED = {
     "quorate/primitives/handles/callers.py": "it reads the stack, where compiled functions have no frames",
     "quorate/primitives/runtime": "it reads the stack, and handles private objects of event loops",
     "quorate/primitives/compiling.py": "only interpreted code uses it",
+    "quorate/primitives/process_local.py": "only interpreted code uses it",
     "quorate/primitives/replicated/interruption.py": "it wraps public methods, which keep their signatures",
     "quorate/primitives/wire/durations.py": "it words its own errors for values of other types",
     "quorate/primitives/types/machine/machine_checks.py": "a node runs it once",

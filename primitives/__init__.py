@@ -8,5 +8,6 @@
 - ``host/``: runs the state machines of a Raft group
 - ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a level
 - ``errors.py``: the errors that users see; ``public.py``: names classes as users import them
+- ``process_local.py``: values that a forked process must not use
 - ``version.py``: Quorate's version, here because this is the lowest package that all programs import
 """

@@ -13,14 +13,10 @@ from __future__ import annotations
 from importlib import import_module as _import_module
 from typing import TYPE_CHECKING, Any, Final
 
-from quorate.ops.integrations.clients import SCHEMES as _SCHEMES
-from quorate.ops.integrations.clients import is_cluster_url as _is_cluster_url
 from quorate.ops.integrations.extras import needs as _needs
 
 with _needs("celery", "kombu"):
-    from kombu import connection as _connection
-    from kombu.transport import TRANSPORT_ALIASES as _TRANSPORTS
-    from kombu.utils import url as _url
+    from quorate.ops.integrations.celery.patches import patch_kombu as _patch_kombu
 
 if TYPE_CHECKING:
     from quorate.ops.integrations.celery.backend import Backend as Backend
@@ -45,24 +41,7 @@ _MODULES: Final = {
 }
 """Names that are imported when they are first used, so that a program loads only the parts that it runs."""
 
-_TRANSPORTS.update(dict.fromkeys(_SCHEMES, f"{__name__}:Transport"))
-_sanitize_url: Final = _url.sanitize_url
-
-
-def _sanitized(url: Any, *args: Any, **kwargs: Any) -> Any:
-    """kombu before 5.7 cannot read a URL with several hosts, and so ``celery report`` fails."""
-    return url if _is_cluster_url(url) and "@" not in url else _sanitize_url(url, *args, **kwargs)
-
-
-def _parsed(url: Any) -> Any:
-    """When kombu switches to the next of several URLs, it parses even one that its transport reads itself."""
-    if _is_cluster_url(url):
-        return {"transport": url.partition(":")[0].lower(), "hostname": url}
-    return _url.parse_url(url)
-
-
-_url.sanitize_url = _sanitized
-_connection.parse_url = _parsed
+_patch_kombu(f"{__name__}:Transport")
 
 
 def __getattr__(name: str) -> Any:

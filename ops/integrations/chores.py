@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
-import os
 import threading
 import time
 from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.errors import ClientClosed, PermissionDenied, QuorateError
+from quorate.primitives.process_local import ProcessLocal
 
 PAUSE_S: Final = 15.0
 TIMEOUT_S: Final = 30.0
@@ -25,13 +25,14 @@ class Chore:
         """``pause`` is in seconds; by default ``PAUSE_S``."""
         self._work: Final = work
         self._pause: Final = pause
-        self._process = 0
+        self._thread: Final[ProcessLocal[threading.Thread]] = ProcessLocal()
 
     def start(self) -> None:
         """Starts the thread, unless this process has it."""
-        if self._process != (process := os.getpid()):
-            self._process = process
-            threading.Thread(target=self._repeat, name="quorate chore", daemon=True).start()
+        if self._thread.get() is None:
+            thread = threading.Thread(target=self._repeat, name="quorate chore", daemon=True)
+            if self._thread.setdefault(thread) is thread:
+                thread.start()
 
     def _repeat(self) -> None:
         while True:

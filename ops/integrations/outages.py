@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import logging
 import math
-import os
 import sys
 import threading
 import time
@@ -28,6 +27,7 @@ from quorate.primitives.errors import (
     SessionLost,
     Unavailable,
 )
+from quorate.primitives.process_local import ProcessLocal
 from quorate.router.blocking.client import is_refused
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import this_thread
@@ -53,7 +53,6 @@ class ClusterDown(TimeoutError):
 class _Question:
     call: Future[bool]
     asked_at: float
-    process: int
 
 
 class Outage:
@@ -62,19 +61,18 @@ class Outage:
     def __init__(self, client: Client, name: str) -> None:
         self._client: Final = client
         self._name: Final = name
-        self._question: _Question | None = None
+        self._question: Final[ProcessLocal[_Question]] = ProcessLocal()
 
     def _open(self) -> _Question | None:
-        question = self._question
-        is_open = question is not None and question.process == os.getpid() and not question.call.done()
-        return question if is_open else None
+        question = self._question.get()
+        return None if question is None or question.call.done() else question
 
     def ask(self) -> None:
         """Begins to find out whether the cluster is down. Does not wait."""
         if self._open() is None:
             with suppress(ClientClosed):  # Calls then fail by themselves.
                 call = self._client.submit(self._client.exists, self._name)
-                self._question = _Question(call, time.monotonic(), os.getpid())
+                self._question.put(_Question(call, time.monotonic()))
 
     def reason(self, connect_s: float | None) -> str:
         """Why the cluster counts as down; empty if it does not."""
@@ -165,6 +163,6 @@ def default_timeout(seconds: float) -> float:
 
 def is_in_task() -> bool:
     """Whether the calling thread runs a task of a Celery worker."""
-    state: Any = sys.modules.get("celery._state")
-    task = None if state is None else state.get_current_worker_task()
+    current = sys.modules["celery"].current_task if "celery.app.task" in sys.modules else None
+    task = current.app.current_worker_task if current else None  # `celery.current_app` would create an app.
     return task is not None and not task.request.is_eager

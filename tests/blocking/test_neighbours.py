@@ -16,7 +16,6 @@ import pytest
 
 import quorate.blocking
 from quorate import ClusterMismatch, SessionLost
-from quorate.primitives.types.map import handle_cached
 from quorate.router.blocking import client_thread
 from quorate.testing import cluster
 from tests.blocking.test_processes import finish, start
@@ -287,7 +286,7 @@ def test_cached_entries_are_listed_as_they_were_and_refuse_a_forked_process(clie
         wait_until(lambda: not entries.copy())
         assert (dict(items), sum(values)) == ({"a": 1, "b": 2}, 3)
         with monkeypatch.context() as patch, pytest.raises(RuntimeError, match="call cached"):
-            patch.setattr(handle_cached, "os", SimpleNamespace(getpid=lambda: 0))
+            patch.setattr("quorate.primitives.process_local.os", SimpleNamespace(getpid=lambda: 0))
             len(entries)
 
 

@@ -14,7 +14,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from quorate.ops.integrations.celery import flower
+from quorate.ops.integrations.celery import flower, patches
 from quorate.testing import Cluster
 from tests.etcd.installing import INSTALLED
 from tests.helpers.devprocess import free_port
@@ -62,8 +62,8 @@ class Factory:
 
 
 def test_flower_keeps_its_own_classes_for_other_brokers(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, flower.MODULE, SimpleNamespace(Broker=Factory))
-    flower.prepare.__wrapped__()
+    monkeypatch.setitem(sys.modules, patches.FLOWER_MODULE, SimpleNamespace(Broker=Factory))
+    patches.patch_flower.__wrapped__(flower.Broker)
     assert Factory("redis://host", http_api=None) == "redis://host"
     assert isinstance(Factory("quorate://host", http_api=None), flower.Broker)
 
@@ -72,7 +72,7 @@ def test_flower_keeps_its_own_classes_for_other_brokers(monkeypatch: pytest.Monk
 def test_a_flower_with_other_internals_is_left_alone(
     monkeypatch: pytest.MonkeyPatch, names: dict[str, object]
 ) -> None:
-    monkeypatch.setitem(sys.modules, flower.MODULE, module := SimpleNamespace(**names))
-    flower.prepare.__wrapped__()
+    monkeypatch.setitem(sys.modules, patches.FLOWER_MODULE, module := SimpleNamespace(**names))
+    patches.patch_flower.__wrapped__(flower.Broker)
     assert vars(module) == names
     assert "__new__" not in getattr(names.get("Broker"), "__dict__", {})

@@ -1,19 +1,15 @@
-"""Queue lengths for Flower, which knows only RabbitMQ and Redis and has no way to register another broker."""
+"""Queue lengths for Flower. ``patches.py`` makes Flower use this class."""
 
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Iterable, Mapping
-from functools import cache
 from typing import Any, Final
 
 from quorate.ops.integrations.celery.broker.options import read_options
 from quorate.ops.integrations.celery.broker.topology import Topology, broker_outage
-from quorate.ops.integrations.clients import Shared, is_cluster_url
+from quorate.ops.integrations.clients import Shared
 from quorate.router.blocking.handles_generated import Client
-
-MODULE: Final = "flower.utils.broker"
 
 
 class Broker:
@@ -44,20 +40,3 @@ class Broker:
             }
             for name, stats in found.items()
         ]
-
-
-@cache
-def prepare() -> None:
-    """Makes Flower's factory return a :class:`Broker` for Quorate's URLs. Call it once Flower is loaded. Does
-    nothing if Flower has no such factory."""
-    factory: Any = getattr(sys.modules[MODULE], "Broker", None)
-    if not isinstance(factory, type) or "__new__" not in vars(factory):
-        return
-    original: Any = factory.__new__
-
-    def choose(kind: type, *arguments: Any, **options: Any) -> Any:
-        if arguments and is_cluster_url(arguments[0]):
-            return Broker(arguments[0], options.get("broker_options") or {})
-        return original(kind, *arguments, **options)
-
-    factory.__new__ = staticmethod(choose)  # type: ignore[assignment]

@@ -33,6 +33,7 @@ from quorate.ops.integrations.celery.broker.channel import Channel
 from quorate.ops.integrations.celery.broker.connection import ConnectionState
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
 from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES, broker_outage
+from quorate.ops.integrations.celery.patches import FLOWER_MODULE, patch_flower
 from quorate.ops.integrations.clients import Shared, is_replaced
 from quorate.ops.integrations.outages import TRANSIENT, is_in_task
 from quorate.primitives.version import VERSION
@@ -94,10 +95,10 @@ class Transport(base.Transport):
             from quorate.ops.integrations.celery.broker import worker  # kombu works without Celery.
 
             worker.prepare(DRIVER)
-        if "flower.utils.broker" in sys.modules:  # Flower makes a transport before it asks for queues.
+        if FLOWER_MODULE in sys.modules:  # Flower makes a transport before it asks for queues.
             from quorate.ops.integrations.celery import flower
 
-            flower.prepare()
+            patch_flower(flower.Broker)
 
     def driver_version(self) -> str:
         return VERSION

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from functools import partial
 from types import TracebackType
@@ -15,6 +14,7 @@ from quorate.primitives.handles.blocks import Background, BlockScope, block_scop
 from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import Watch
+from quorate.primitives.process_local import ProcessLocal
 from quorate.primitives.public import publish
 
 
@@ -33,16 +33,16 @@ class CachedMap(Mapping[Any, V]):
         listed."""
         self._error: Exception | None = None
         """Why no change will arrive any more."""
-        self._process: Final = os.getpid()
+        self._process: Final[ProcessLocal[None]] = ProcessLocal()
 
     def _current(self) -> dict[Any, V]:
         """The entries, with all changes that have arrived."""
         if self._error is not None:  # Nothing cancels the block of a thread, or a reader outside the block.
             raise self._error.with_traceback(None)
-        if self._process != os.getpid():
+        if self._process.is_inherited:
             raise RuntimeError(
-                f"these entries follow the map only in process {self._process}, from which this one was"
-                " forked: call cached() here"
+                f"these entries follow the map only in process {self._process.creator}, from which this one"
+                " was forked: call cached() here"
             )
         if self._events is not None:
             try:

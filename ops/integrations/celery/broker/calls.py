@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from typing import Final
 from kombu.exceptions import OperationalError
 
 from quorate.ops.integrations.outages import TRANSIENT, is_in_task
+from quorate.primitives.process_local import ProcessLocal
 
 logger: Final = logging.getLogger("quorate.celery.broker")
 
@@ -26,13 +26,13 @@ class BrokerGone(OperationalError):
     connects again in its own loop, where it sees signals."""
 
 
-_loops: Final[set[tuple[int, int]]] = set()
-"""The process and the thread of a worker's event loop."""
+_loops: Final[ProcessLocal[set[int]]] = ProcessLocal()
+"""The threads that run a worker's event loop."""
 
 
 def note_event_loop() -> None:
     """Says that the calling thread runs a worker's event loop."""
-    _loops.add((os.getpid(), threading.get_ident()))
+    _loops.setdefault(set()).add(threading.get_ident())
 
 
 @contextmanager
@@ -42,5 +42,5 @@ def connection_errors(is_final: Callable[[], bool] = lambda: False) -> Iterator[
     try:
         yield
     except (*TRANSIENT, BrokerUnavailable) as error:
-        is_in_loop = (os.getpid(), threading.get_ident()) in _loops and not is_in_task()
+        is_in_loop = threading.get_ident() in (_loops.get() or ()) and not is_in_task()
         raise (BrokerGone if is_in_loop or is_final() else BrokerUnavailable)(str(error)) from error

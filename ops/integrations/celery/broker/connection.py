@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import atexit
-import os
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future
@@ -36,6 +35,7 @@ from quorate.ops.integrations.outages import Outage, call_later
 from quorate.ops.integrations.parts import parts_of
 from quorate.primitives.errors import ClientClosed
 from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.process_local import ProcessLocal
 from quorate.router.blocking.handles_generated import Client
 
 CHECK_SECONDS: Final = 0.25
@@ -84,7 +84,7 @@ class ConnectionState:
         self._draining = 0
         """How many threads are in :meth:`drain_events`."""
         self._waker: Final = Chore(self._wake, min(max(1.0, options.eta_lead / 2), WAKE_SECONDS))
-        self._process: Final = os.getpid()
+        self._process: Final[ProcessLocal[None]] = ProcessLocal()
         self._session_watch: Future[None] | None = None
         self._session_state: str = LeaseState.CONNECTED
         self._outage: Final = outage
@@ -97,14 +97,14 @@ class ConnectionState:
     def is_forked(self) -> bool:
         """Whether the connection is a copy of the parent's. Its messages belong to the parent, and its lock
         may be held for ever."""
-        return os.getpid() != self._process
+        return self._process.is_inherited
 
     def require_own_process(self) -> None:
         """Raises BrokerUnavailable in a forked process, where the connection can only publish."""
         if self.is_forked:
             raise BrokerUnavailable(
-                f"this connection belongs to process {self._process}, from which this one was forked; open"
-                " another one to receive messages here"
+                f"this connection belongs to process {self._process.creator}, from which this one was forked;"
+                " open another one to receive messages here"
             )
 
     @contextmanager

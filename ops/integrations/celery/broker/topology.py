@@ -14,12 +14,11 @@ A publisher reads an exchange's bindings for each message, so it never misses a 
 
 from __future__ import annotations
 
-import os
 import re
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, unquote
 from uuid import uuid4
@@ -31,6 +30,7 @@ from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.chores import Chore
 from quorate.ops.integrations.outages import Outage, outage_of, persist
 from quorate.primitives.errors import PermissionDenied
+from quorate.primitives.process_local import ProcessLocal
 from quorate.primitives.wire.together import full_name
 from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
 
@@ -386,13 +386,12 @@ class Keeper(Topology):
         self._sweep()
 
 
-@cache
-def _keeper(client: Client, options: Options, process: int) -> Keeper:
-    return Keeper(client, options)
+_keepers: Final[ProcessLocal[dict[tuple[Client, Options], Keeper]]] = ProcessLocal()
 
 
 def keeper_of(client: Client, options: Options) -> Keeper:
-    return _keeper(client, options, os.getpid())
+    keepers, key = _keepers.setdefault({}), (client, options)
+    return keepers.get(key) or keepers.setdefault(key, Keeper(client, options))
 
 
 def _no_exchange(exchange: str) -> Exception:

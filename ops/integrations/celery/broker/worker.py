@@ -20,10 +20,10 @@ from weakref import ref
 
 from celery import signals
 from celery.apps.worker import Worker
-from celery.worker.consumer import Gossip, Mingle
 
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.channel import Channel
+from quorate.ops.integrations.celery.patches import patch_request, patch_worker
 from quorate.ops.integrations.clients import use_quota_reserve
 
 WAIT_SECONDS: Final = 10.0
@@ -41,10 +41,8 @@ _serials: Final = count(1)
 
 @cache
 def prepare(driver: str) -> None:
-    """Call it before the worker starts its pool, and checks whether it can run mingle and gossip. Without
-    mingle, a new worker would not learn which tasks are revoked."""
-    Mingle.compatible_transports.add(driver)
-    Gossip.compatible_transports.add(driver)
+    """Call it before the worker starts its pool, and checks whether it can run mingle and gossip."""
+    patch_worker(driver)
     signals.task_received.connect(_on_received)
     signals.task_prerun.connect(_await_answer)
     signals.worker_init.connect(_on_init)
@@ -69,7 +67,8 @@ def _on_received(sender: Any, request: Any, **_: Any) -> None:
         if not request.task.acks_late:
             serial = next(_serials)
             request.delivery_info[_FIELD] = _process, serial, _patience(request, sender.pool)
-            request.on_accepted = partial(_on_accepted, ref(request), serial)  # A cycle would keep its body.
+            on_accepted = partial(_on_accepted, ref(request), serial)  # A cycle would keep its body.
+            patch_request(request, "on_accepted", on_accepted)
 
 
 def _on_accepted(reference: ref[Any], serial: int, pid: int, *more: Any) -> None:

@@ -28,6 +28,7 @@ from typing import Any, Final
 from celery.app.task import Context
 from celery.result import ResultSet
 
+from quorate.ops.integrations.celery.patches import patch_request
 from quorate.ops.integrations.celery.results.retries import logger
 from quorate.ops.integrations.parts import LargeMap, is_large
 from quorate.primitives.errors import QuorateError
@@ -192,7 +193,7 @@ def guard_chord_task(request: Any, **_: Any) -> None:
             _count(request, is_skipped=False)
         return report(exc_info, send_failed_event, return_ok)
 
-    request.on_failure = on_failure
+    patch_request(request, "on_failure", on_failure)
 
 
 def _count(request: Any, *, is_skipped: bool) -> None:

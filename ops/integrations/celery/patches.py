@@ -1,0 +1,80 @@
+"""All changes that Quorate makes to the code of kombu, Celery and Flower, where those offer no hook.
+
+Each patch says why it exists, and for which versions. Check them before you raise the upper versions in
+``pyproject.toml``. This module imports only kombu, which programs may use without Celery.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping
+from functools import cache
+from typing import Any, Final, Literal
+
+from kombu import connection
+from kombu.transport import TRANSPORT_ALIASES
+from kombu.utils import url as urls
+
+from quorate.ops.integrations.clients import SCHEMES, is_cluster_url
+
+FLOWER_MODULE: Final = "flower.utils.broker"
+
+_sanitize_url: Final = urls.sanitize_url
+
+
+def patch_kombu(transport: str) -> None:
+    """Makes kombu open Quorate's URLs with the class at ``transport``. kombu 5.5 to 5.7 has no entry point
+    for transports."""
+    TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, transport))
+    urls.sanitize_url = _sanitized
+    connection.parse_url = _parsed
+
+
+def _sanitized(url: Any, *args: Any, **kwargs: Any) -> Any:
+    """kombu before 5.7 cannot read a URL with several hosts, and so ``celery report`` fails."""
+    return url if is_cluster_url(url) and "@" not in url else _sanitize_url(url, *args, **kwargs)
+
+
+def _parsed(url: Any) -> Any:
+    """When kombu 5.5 to 5.7 switches to the next of several URLs, it parses even one that its transport reads
+    itself."""
+    if is_cluster_url(url):
+        return {"transport": url.partition(":")[0].lower(), "hostname": url}
+    return urls.parse_url(url)
+
+
+def patch_worker(driver: str) -> None:
+    """Lets a worker run mingle and gossip, which Celery 5.5 to 5.7 permits only for a fixed set of brokers.
+    Without mingle, a new worker would not learn which tasks are revoked."""
+    from celery.worker.consumer import Gossip, Mingle
+
+    Mingle.compatible_transports.add(driver)
+    Gossip.compatible_transports.add(driver)
+
+
+def patch_request(
+    request: Any, event: Literal["on_accepted", "on_failure"], call: Callable[..., Any]
+) -> None:
+    """Replaces a method of one request. ``call`` has to call the original.
+
+    Celery 5.5 to 5.7 sends no signal when the pool accepts a task, or before it handles the death of a pool
+    process. Its own hook is ``Task.Request``, which belongs to the user's tasks."""
+    setattr(request, event, call)
+
+
+@cache
+def patch_flower(broker: Callable[[str, Mapping[str, Any]], object]) -> None:
+    """Makes Flower's factory return a ``broker`` for Quorate's URLs. Flower 2 knows only RabbitMQ and Redis,
+    and cannot register another broker. Call it once Flower is loaded. Does nothing if Flower has no such
+    factory."""
+    factory: Any = getattr(sys.modules[FLOWER_MODULE], "Broker", None)
+    if not isinstance(factory, type) or "__new__" not in vars(factory):
+        return
+    original: Any = factory.__new__
+
+    def choose(kind: type, *arguments: Any, **options: Any) -> Any:
+        if arguments and is_cluster_url(arguments[0]):
+            return broker(arguments[0], options.get("broker_options") or {})
+        return original(kind, *arguments, **options)
+
+    factory.__new__ = staticmethod(choose)  # type: ignore[assignment]

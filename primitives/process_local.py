@@ -1,0 +1,38 @@
+"""Values that belong to one process. A fork copies memory, but not the threads and sessions that use it."""
+
+from __future__ import annotations
+
+import os
+from typing import Final, Generic, TypeVar
+
+T = TypeVar("T")
+
+
+class ProcessLocal(Generic[T]):
+    """A value for each process, as ``threading.local`` has one for each thread. A forked child begins without
+    a value. It keeps its parent's out of sight, so that no finalizer touches what the two share.
+
+    Any thread may call the methods. They take no lock, which a fork could copy while it is held. They compare
+    process ids, because a server that forks in C may skip the hooks of ``os.register_at_fork``.
+    """
+
+    def __init__(self) -> None:
+        self.creator: Final = os.getpid()
+        self._values: Final[dict[int, T]] = {}
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process was forked from the ``creator``."""
+        return os.getpid() != self.creator
+
+    def get(self) -> T | None:
+        """Returns this process's value, or None."""
+        return self._values.get(os.getpid())
+
+    def put(self, value: T) -> None:
+        """Replaces this process's value."""
+        self._values[os.getpid()] = value
+
+    def setdefault(self, value: T) -> T:
+        """Returns this process's value, which becomes ``value`` if there is none."""
+        return self._values.setdefault(os.getpid(), value)
