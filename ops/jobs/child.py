@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from typing import Final
 
 import trio
@@ -32,6 +31,7 @@ class Child:
         self._process: Final = process
         self._front: Final = front
         self._target: Final = process.pid if front.has_terminal else -process.pid
+        self._known: Final = {self._target}
         self.code: int | None = None
         """The exit code after the command has ended by itself, or 128 plus the signal that killed it."""
         self.is_killed = False
@@ -43,6 +43,7 @@ class Child:
         shell's exit codes: 127 if there is no such program, 126 if it cannot be executed."""
 
         def prepare() -> None:
+            front.announce(os.getpid() if front.has_terminal else -os.getpid())
             end_with_parent()
             signal.pthread_sigmask(signal.SIG_SETMASK, front.mask)
 
@@ -52,7 +53,7 @@ class Child:
                 command,
                 env={**os.environ, **environment},
                 close_fds=False,
-                preexec_fn=prepare,  # noqa: PLW1509  # two system calls, which need no lock of another thread
+                preexec_fn=prepare,  # noqa: PLW1509  # system calls, which need no lock of another thread
                 process_group=front.group if front.has_terminal else 0,
             )
         except FileNotFoundError:
@@ -71,8 +72,7 @@ class Child:
         """
         try:
             with trio.open_signal_receiver(signal.SIGCHLD) as ended:
-                while (code := self._poll()) is None:
-                    self._follow_stops()
+                while (code := self._poll(follow_stops=self._front.has_terminal)) is None:
                     await anext(ended)
             self.code, self.is_killed = (code, False) if code >= 0 else (128 - code, True)
         finally:
@@ -97,25 +97,20 @@ class Child:
             name = name_of(order.number)
             notice(f"cannot pass on {name}: the command runs as another user, and keeps running")
 
-    def _poll(self) -> int | None:
-        """The command's exit code, or None while it runs. Also reaps its orphans."""
-        code = self._process.poll()
-        reap(None if code is not None else self._process.pid)
-        return code
-
-    def _follow_stops(self) -> None:
-        """Stops and continues the front together with the command, because the shell watches the front."""
-        if not self._front.has_terminal:
-            return
-        changes = os.WSTOPPED | os.WCONTINUED | os.WNOHANG
-        with suppress(ChildProcessError):  # The command may have ended.
-            while changed := os.waitid(os.P_PID, self._process.pid, changes):
-                if changed.si_code == os.CLD_CONTINUED:
-                    os.kill(self._front.pid, signal.SIGCONT)
-                else:
-                    self._front.stop()
+    def _poll(self, *, follow_stops: bool = False) -> int | None:
+        """The command's exit code, or None while it runs. Also reaps its orphans. With ``follow_stops``, the
+        front stops and continues together with the command, because the shell watches the front."""
+        status = reap(os.WUNTRACED | os.WCONTINUED if follow_stops else 0).get(self._process.pid)
+        if status is not None:
+            if os.WIFCONTINUED(status):
+                os.kill(self._front.pid, signal.SIGCONT)
+            elif os.WIFSTOPPED(status):
+                self._front.stop()
+            else:
+                self._process.returncode = os.waitstatus_to_exitcode(status)
+        return self._process.returncode
 
     def _living(self) -> set[int]:
         if self._poll() is None:
-            return {self._process.pid, *descendants(os.getsid(0), [self._target])}
-        return descendants(os.getsid(0), [self._target])
+            return {self._process.pid, *descendants(os.getsid(0), self._known)}
+        return descendants(os.getsid(0), self._known)

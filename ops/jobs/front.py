@@ -17,6 +17,8 @@ import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from mmap import mmap
+from struct import Struct
 from time import sleep
 from typing import Final, NamedTuple, NoReturn
 
@@ -47,6 +49,9 @@ _TERMINAL_BIT: Final = 128
 STOPS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 _TO_GROUP: Final = (*STOPS, signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 """Signals that a terminal sends to its whole foreground group."""
+_IGNORED_BY_DEFAULT: Final = {signal.SIGCHLD, signal.SIGCONT, signal.SIGWINCH}
+"""POSIX lets a system discard these unless they have a handler, even while they are blocked."""
+_TARGET: Final = Struct("i")
 
 
 class Order(NamedTuple):
@@ -69,6 +74,12 @@ class Front:
     """The signals that were blocked at the start of the program."""
     orders: int
     """Descriptor of the pipe with the front's signals."""
+    announced: mmap
+    """Shared memory with the command's process id, or the negative id of its group; 0 before it starts."""
+
+    def announce(self, target: int) -> None:
+        """Tells the front what to stop if the holder is killed. Only on Linux can it find that by itself."""
+        _TARGET.pack_into(self.announced, 0, target)
 
     async def follow(self) -> AsyncIterator[Order]:
         """The signals from the front, until the front ends."""
@@ -116,11 +127,15 @@ def run_behind_front(hold: Callable[[Front], int], *, held: str, grace_s: float)
     waited = {*passed_on, signal.SIGCHLD}
     keep_exit_codes()
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, waited)
+    for number in waited & _IGNORED_BY_DEFAULT:
+        signal.signal(number, lambda *_: None)
     adopt_orphans()
     reading, writing = os.pipe()
     sys.stdout.flush()
     sys.stderr.flush()
-    front = Front(os.getpid(), os.getpgid(0), terminal, mask, reading)
+    front = Front(
+        os.getpid(), os.getpgid(0), terminal, mask, orders=reading, announced=mmap(-1, _TARGET.size)
+    )
     holder = os.fork()
     if holder == 0:
         os.close(writing)
@@ -129,7 +144,7 @@ def run_behind_front(hold: Callable[[Front], int], *, held: str, grace_s: float)
     code = _pass_on(holder, waited, writing)
     if code < 0:
         session = os.getsid(0) if terminal else holder
-        _stop_command(session, grace_s)
+        _stop_command(session, set(_TARGET.unpack(front.announced)) - {0}, grace_s)
         notice(f"lost {held}: the process that held it {describe_exit(code)}; the command has ended")
         return LOST
     return code
@@ -161,9 +176,7 @@ def _pass_on(holder: int, waited: set[signal.Signals], orders: int) -> int:
     while True:
         number, by_terminal = _next_signal(waited)
         if number == signal.SIGCHLD:
-            reap(holder)
-            ended, status = os.waitpid(holder, os.WNOHANG)
-            if ended:
+            if (status := reap().get(holder)) is not None:
                 os.close(orders)
                 code = os.waitstatus_to_exitcode(status)
                 if interrupted and code == 128 + signal.SIGINT:
@@ -191,10 +204,10 @@ def _next_signal(waited: set[signal.Signals]) -> tuple[int, bool]:
     return number, number in _TO_GROUP
 
 
-def _stop_command(session: int, grace_s: float) -> None:
+def _stop_command(session: int, known: set[int], grace_s: float) -> None:
     def find() -> set[int]:
         reap()
-        return descendants(session) - {os.getpid()}
+        return descendants(session, known) - {os.getpid()}
 
     for pause_s in stopping(find, grace_s, lambda which: notice(f"cannot stop {which}")):
         sleep(pause_s)

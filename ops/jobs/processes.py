@@ -5,9 +5,10 @@ from __future__ import annotations
 import ctypes
 import os
 import signal
+import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -37,32 +38,51 @@ def end_with_parent() -> None:
         _libc.prctl(_SET_PARENT_DEATH_SIGNAL, signal.SIGTERM, 0, 0, 0)
 
 
-def reap(kept: int | None = None) -> None:
-    """Reaps children that have ended. Stops at ``kept``, whose exit code the caller needs."""
+def reap(flags: int = 0) -> dict[int, int]:
+    """Reaps the children that have ended, and returns their wait statuses by process id. ``flags`` of
+    ``waitpid`` add the children that have stopped or continued."""
+    statuses: dict[int, int] = {}
     with suppress(ChildProcessError):
-        while ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
-            if ended.si_pid == kept:
-                return
-            os.waitpid(ended.si_pid, 0)
+        while (changed := os.waitpid(-1, os.WNOHANG | flags))[0]:
+            statuses[changed[0]] = changed[1]
+    return statuses
 
 
-def descendants(session: int, known: Iterable[int] = ()) -> set[int]:
+def descendants(session: int, known: set[int]) -> set[int]:
     """The running descendants of this process in ``session``. Daemons are not among them: they have their own
     session.
 
-    Without a usable /proc, those of ``known`` that exist: process ids, and negative ids of process groups.
+    Only Linux lets a process adopt orphans. Elsewhere the search begins at ``known``: process ids, and
+    negative ids of process groups. It adds its results to ``known``, to find them again as orphans.
+
+    Without a usable list of processes, returns those of ``known`` that exist.
     """
-    with suppress(OSError):
+    with suppress(OSError, subprocess.CalledProcessError):
+        if sys.platform != "linux":
+            return _from_ps(session, known)
         if os.readlink("/proc/self") == str(os.getpid()):
             return _from_proc(session)
     return {target for target in known if _exists(target)}
 
 
+def _from_ps(session: int, known: set[int]) -> set[int]:
+    links: dict[int, set[int]] = {}
+    for line in subprocess.check_output(["/bin/ps", "-A", "-o", "pid,ppid,pgid,stat"]).splitlines()[1:]:
+        pid, parent, group, state = line.split()
+        with suppress(ProcessLookupError, PermissionError):  # It has ended, or is in another session.
+            if not state.startswith(b"Z") and os.getsid(int(pid)) == session:
+                links[int(pid)] = {int(parent), -int(group)}
+    while added := {pid for pid in links.keys() - known if links[pid] & known}:
+        known |= added
+    return links.keys() & known
+
+
 def _from_proc(session: int) -> set[int]:
-    try:
-        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-    except ChildProcessError:
-        return set()  # This process adopts orphans, so without a child it has no descendants.
+    if hasattr(os, "waitid"):
+        try:
+            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        except ChildProcessError:
+            return set()  # This process adopts orphans, so without a child it has no descendants.
     processes = {int(name): _look_up(int(name)) for name in os.listdir("/proc") if name.isdigit()}
 
     def descends(process: _Process | None) -> bool:
