@@ -9,7 +9,7 @@
 #   make test-long                    the other tests, and more seeds; takes about an hour
 #   make test-long PART=releases      only these parts, with commas; docs/develop/testing.md lists them. Takes ARGS, too
 #   make test RECORD=1                also record how long each file takes; the same for test-all and test-long
-#   make lint                         ruff, its check of the format, the manual's links, and mypy
+#   make lint                         ruff, its check of the format, the manual's links, and mypy for Linux and macOS
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
 #   make test-fast                    those of `make test-all` that run on the compiled wheel; takes ARGS, too
@@ -26,8 +26,8 @@
 	release install install-dev install-test install-docs install-bench install-peers install-peers-fast \
 	install-faults install-browser lock clean
 
-# The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that was built with
-# optimizations, or else the first that runs and is Python 3.11 or newer.
+# The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that can run a node and
+# was built with optimizations, or else the first that runs and is Python 3.11 or newer.
 CANDIDATES = python3.11 python3.12 python3.13 python3.14 python3
 PREFERRED_PYTHON = $(shell IFS=:; for p in $(CANDIDATES); do for folder in $$PATH; do \
 	"$$folder/$$p" -I shards/runtime/process/interpreter.py >/dev/null 2>&1 && echo "$$folder/$$p" && exit; done; done)
@@ -69,6 +69,11 @@ $(error only make test-long takes PART)
 endif
 ifneq ($(and $(RECORDING),$(ARGS)),)
 $(error RECORD=1 records whole files, so it takes no ARGS)
+endif
+LINUX_GOALS := $(filter test-all test-long test-fast wheel fast release install-test install-peers% install-faults \
+	install-browser,$(MAKECMDGOALS))
+ifneq ($(and $(LINUX_GOALS),$(filter Darwin,$(shell uname 2>/dev/null))),)
+$(error make $(LINUX_GOALS) needs Linux; run it in a container. On macOS, use make dev and make test)
 endif
 # With exec, a TERM to make reaches pytest. Sets have the same order in each run.
 ON_SOURCES = exec env PYTHONHASHSEED=0 $(BIN)/python -m pytest
@@ -126,13 +131,16 @@ fast: $(FAST)/.installed
 test-fast: $(FAST)/.installed
 	$(ON_WHEEL) $(or $(ARGS),$(WORKERS) --part=all)
 
+# The check for macOS leaves out the programs that say that they need Linux.
 lint: install-dev
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/python -m docs.tools.links
-	$(BIN)/mypy
-	$(BIN)/mypy $(wildcard examples/*.py)
-	$(BIN)/mypy --follow-imports=silent -p docs.tools
+	$(BIN)/mypy --platform linux
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin --follow-imports=silent \
+		--exclude 'bench/(load|verify/processes)/'
+	$(BIN)/mypy --platform linux $(wildcard examples/*.py)
+	$(BIN)/mypy --platform linux --follow-imports=silent -p docs.tools
 
 generated: install-dev
 	$(BIN)/python -m quorate.ops.generators
@@ -173,8 +181,8 @@ install-dev: $(VENV)/.installed-dev
 
 $(BIN)/python:
 	@test -n "$(PYTHON)" || { echo "make: no Python 3.11 or newer among: $(CANDIDATES)" >&2; exit 1; }
-	@$(PYTHON) -I shards/runtime/process/interpreter.py || echo "make: this Python lacks optimizations or headers;" \
-		"docs/start/install.md says which one is faster"
+	@$(PYTHON) -I shards/runtime/process/interpreter.py || echo "make: this Python lacks optimizations or headers," \
+		"or is too new for a node; docs/start/install.md says which one to use"
 	$(PYTHON) -m venv $(VENV)
 
 # The pip that comes with Python 3.11 takes twice as long to install the rest.

@@ -49,6 +49,7 @@ INTERPRETED = {
     "quorate/router/client/together.py": "its class derives from an interpreted one",
     "quorate/router/languages": "msgspec reads its annotations",
     "quorate/router/tls/__init__.py": "its errors derive from OSError",
+    "quorate/shards/requirements.py": "it checks the system on which it runs",
     "quorate/shards/frontends/api": "its time goes into protobuf and the handles",
     "quorate/shards/storage/database/steps.py": "msgspec reads its annotations",
     "quorate/shards/node/embedded/blocking_embedding.py": "its class derives from an interpreted one",

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import sys as _sys
 from importlib import import_module
+from importlib.util import find_spec as _find_spec
 from typing import TYPE_CHECKING, Any, Final
 
 from quorate.primitives.registry import TYPES
@@ -77,7 +78,9 @@ _WHERE: Final = {
 }
 
 _MODULES: Final = ("blocking", "testing")
-__all__ = list(_WHERE)
+_UNAVAILABLE: Final = () if _find_spec("rocksdict") else (_WHERE["Replica"], _WHERE["embedded"])
+"""Modules that cannot be imported. ``import *`` and ``help`` would fail on their names."""
+__all__ = [name for name, module in _WHERE.items() if module not in _UNAVAILABLE]
 
 
 def __getattr__(name: str) -> Any:

@@ -12,6 +12,7 @@ events and other data are the classes of ``quorate``.
 from __future__ import annotations
 
 from importlib import import_module as _import_module
+from importlib.util import find_spec as _find_spec
 from typing import TYPE_CHECKING, Any, Final
 
 from quorate.router.blocking.client import connect as connect
@@ -36,4 +37,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_NODES})
+    return sorted({*globals(), *(_NODES if _find_spec("rocksdict") else ())})

@@ -9,5 +9,6 @@ Each folder imports only those above it:
 - ``frontends/``: every way in for clients and operators
 - ``node/``: assembles a node and runs it
 
-``logs.py`` writes the node's log, for all code that does input or output.
+``logs.py`` writes the node's log, for all code that does input or output. ``requirements.py`` says
+what is missing where only clients run.
 """

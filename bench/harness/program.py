@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from quorate.bench.harness.arguments import say
 from quorate.primitives.errors import QuorateError
+from quorate.shards.requirements import require_linux, require_rocksdb
 
 FAILURES: Final = (RuntimeError, QuorateError, OSError)
 """The expected errors of nodes and their loads. Any other error is a bug, and keeps its traceback."""
@@ -33,7 +34,9 @@ class Program(argparse.ArgumentParser):
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         end_by_term()
         try:
-            with self.failing_in_one_line():
+            with self.failing_in_one_line(ModuleNotFoundError):
+                require_linux("this program")
+                require_rocksdb()
                 yield parsed
         finally:
             for number, handler in handlers.items():

@@ -132,7 +132,7 @@ def explain(error: BaseException) -> tuple[int, str]:
     for kind, code in _CODES:
         if isinstance(error, kind):
             return code, "" if code in (INTERRUPTED, BROKEN_PIPE) else _as_option(one_line(error))
-    if isinstance(error, OSError):
+    if isinstance(error, (OSError, ModuleNotFoundError)):
         return FAILED, one_line(error)
     return FAILED, f"internal error: {type(error).__name__}: {one_line(error)}"
 

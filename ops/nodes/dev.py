@@ -41,6 +41,7 @@ from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, Started, 
 from quorate.primitives.errors import QuorateError
 from quorate.router.lines import write_line
 from quorate.router.tls.certificates import Tls
+from quorate.shards.requirements import require_rocksdb
 
 HOST: Final = "127.0.0.1"
 CERTIFICATES: Final = "certs"
@@ -367,6 +368,7 @@ async def run(options: DevOptions) -> int:
     for flag, first in (("etcd", options.etcd), ("grpc", options.grpc)):
         if first is not None and not 1 <= first <= 65536 - options.nodes:
             raise Failure(f"--{flag} {first}: the nodes' ports must be from 1 to 65535", USAGE)
+    require_rocksdb()
     keep_exit_codes()
     with cluster_directory(options.data) as directory:
         nodes = layout(options, directory)

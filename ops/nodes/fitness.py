@@ -264,6 +264,7 @@ def sync_times(folder: Path) -> list[float]:
     room = min(_FILE_MAX, disk.f_bavail * disk.f_frsize // _SPACE_DIVISOR)
     if room < len(_RECORD):
         return found
+    sync = getattr(os, "fdatasync", os.fsync)
     try:
         with TemporaryFile(dir=folder, buffering=0) as file:
             end = time.monotonic() + _SYNC_S
@@ -273,7 +274,7 @@ def sync_times(folder: Path) -> list[float]:
                     file.truncate()
                 began = time.monotonic()
                 file.write(_RECORD)
-                os.fdatasync(file.fileno())
+                sync(file.fileno())
                 found.append(1000 * (time.monotonic() - began))
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
@@ -327,7 +328,8 @@ def processors() -> float:
         *zip(_limits("cpu", "cpu.cfs_quota_us"), _limits("cpu", "cpu.cfs_period_us"), strict=False),
     ]
     limits = [int(quota) / int(period) for quota, period in quotas if quota not in ("max", "-1")]
-    return min([float(len(os.sched_getaffinity(0))), *limits])
+    allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return min([float(allowed), *limits])
 
 
 def memory_limit() -> float:

@@ -38,6 +38,7 @@ from quorate.router.links.dialing import plain_reason
 from quorate.router.links.network import SYSTEM
 from quorate.shards.logs import log
 from quorate.shards.replica.system.hosts import process_name
+from quorate.shards.requirements import require_rocksdb
 from quorate.shards.runtime.process.config import NodeConfig, address_text
 from quorate.shards.runtime.process.faults import keep_running
 from quorate.shards.runtime.process.siblings import (
@@ -233,6 +234,7 @@ class Plan:
             from quorate.ops.nodes import serve  # loads the store, which no other command needs
 
             return await serve.run(self.settings, until_eof=until_eof, served=served)
+        require_rocksdb()
         await self._try_ports()
         host = _Host(self, served)
         names = first.name, first.advertise[0], first.cluster[first.name][0]

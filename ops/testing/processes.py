@@ -20,6 +20,7 @@ import msgspec
 
 from quorate.ops.cli.signals import describe_exit
 from quorate.ops.testing.requests import Flags, Request, Signal, Start, Wait
+from quorate.shards.requirements import require_rocksdb
 from quorate.shards.runtime.process.config import SALT_VARIABLE, StartError
 from quorate.shards.storage.store.forks import close_in_children, keep_in_children
 
@@ -31,6 +32,7 @@ class Launcher:
     """The process that starts this program's nodes, see :mod:`quorate.ops.testing.launcher`."""
 
     def __init__(self) -> None:
+        require_rocksdb()
         self._lock: Final = threading.Lock()
         self._control, theirs = socket.socketpair()
         self._errors: Final = tempfile.TemporaryFile()  # noqa: SIM115  # open as long as the process

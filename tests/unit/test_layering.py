@@ -33,7 +33,7 @@ GENERATORS: Final = "ops/generators/"
 
 ROOMS: Final = {
     "bench": ("harness", "verify", "load"),
-    "shards": ("logs.py", "replica", "storage", "engine", "runtime", "frontends", "node"),
+    "shards": ("logs.py", "requirements.py", "replica", "storage", "engine", "runtime", "frontends", "node"),
     "shards/replica": ("interfaces", "system", "telemetry", "messages", "group"),
     "shards/storage": ("store", "database"),
     "shards/engine": ("context.py", "snapshots", "access", "watches", "balancing", "jobs", "admin", "*.py"),

@@ -15,6 +15,7 @@ from quorate.bench.load.runs.recording import LoaderArguments, conclude, print_b
 from quorate.bench.load.runs.results import Load
 from quorate.bench.load.runs.workloads import HOLDING, HOLDING_MODULE
 from quorate.primitives.errors import QuorateError
+from quorate.shards.requirements import require_linux
 
 
 def main() -> None:
@@ -26,6 +27,7 @@ def main() -> None:
     arguments = LoaderArguments.parse(HOLDING_MODULE, about, HOLDING, others, spreads=True)
 
     def run() -> Load:
+        require_linux("this load")
         return trio.run(measure, SYSTEMS[own.system](arguments.target), arguments, print_begun, print_ended)
 
     conclude(arguments.shape.workload, run, (QuorateError, ValueError))

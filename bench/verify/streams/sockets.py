@@ -10,19 +10,25 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
 from random import Random
-from socket import IPPROTO_TCP, SO_KEEPALIVE, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL
+from socket import IPPROTO_TCP, SO_KEEPALIVE, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPINTVL
 from typing import Final, NamedTuple
 
 import trio
 from xxhash import xxh3_64_intdigest
 
 from quorate.bench.verify.world.clock import Heap, Trace
+
+if sys.platform == "darwin":
+    from socket import TCP_KEEPALIVE as TCP_KEEPIDLE
+else:
+    from socket import TCP_KEEPIDLE
 
 SPURIOUS: Final = 50
 """One in so many waits for a socket ends without a reason."""

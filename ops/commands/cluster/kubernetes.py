@@ -18,6 +18,7 @@ from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.hosts import Address, parse_address
 from quorate.ops.nodes.options import Options
 from quorate.ops.nodes.own_address import own_address
+from quorate.shards.requirements import require_rocksdb
 
 app: Final = App("kubernetes", help="Run nodes and clusters in Kubernetes.")
 
@@ -66,6 +67,7 @@ async def node(
     server
         Address of the API server. Default: that of the pod's cluster.
     """
+    require_rocksdb()
     from quorate.ops.kubernetes.api import connect, own_namespace
     from quorate.ops.kubernetes.pods import Place
     from quorate.ops.kubernetes.starting import Start, run

@@ -29,6 +29,7 @@ from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.signals import handled
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
+from quorate.shards.requirements import require_linux
 
 MOST: Final = {
     "callers": 10_000,
@@ -118,6 +119,7 @@ def run(
     output
         File for the results. Default: bench-DATE-TIME.json.
     """
+    require_linux("bench run")
     if find_spec(_HISTOGRAMS) is None:
         raise Failure("quorate bench run needs the package hdrhistogram; install the extra quorate[bench]")
     _check(

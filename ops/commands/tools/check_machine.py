@@ -68,6 +68,7 @@ from quorate.ops.nodes import database_fitness
 from quorate.ops.nodes.database import DatabaseUrl, check_url
 from quorate.ops.nodes.fitness import Finding, judge, measure
 from quorate.ops.nodes.options import GROUPS_DEFAULT, TAKEOVER_MIN_S, TAKEOVER_S
+from quorate.shards.requirements import require_linux
 
 DataDirectory = Annotated[Path, Parameter(metavar="DIR")]
 _FINDINGS: Final = ("check", "found", "verdict", "reason")
@@ -120,6 +121,7 @@ def perf(
 
 
 def _of_host(directory: Path, groups: int) -> Sequence[Finding]:
+    require_linux("checking a host")
     if not directory.is_dir():
         raise Failure(f"{directory} is not a directory; name one on the disk for the data", USAGE)
     if not os.access(directory, os.W_OK):

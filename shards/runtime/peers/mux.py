@@ -91,7 +91,8 @@ _LOGGED_MAX: Final = 256
 _NOTSENT_BYTES: Final = 128 * 1024
 """Unsent bytes that the kernel keeps. The rest waits in :class:`PeerQueue`, which sends urgent frames
 first."""
-_TCP_NOTSENT_LOWAT: Final = 25
+_TCP_NOTSENT_LOWAT: Final[int] = getattr(trio.socket, "TCP_NOTSENT_LOWAT", 25)
+"""Some builds of Python for Linux lack the name. macOS has another number."""
 
 
 @dataclass(frozen=True, slots=True)

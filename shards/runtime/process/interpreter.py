@@ -53,13 +53,13 @@ def description() -> str:
 
 
 def is_preferred() -> bool:
-    """Whether ``make`` should take this Python before others: it is optimized, Quorate supports it, and it
+    """Whether ``make`` should take this Python before others: it is optimized, it can run a node, and it
     has what virtual environments and the compiled wheel need. Debian packages those parts apart."""
     from importlib.util import find_spec
 
     return (
         optimization() == OPTIMIZED
-        and sys.version_info >= (3, 11)
+        and (3, 11) <= sys.version_info < (3, 15)  # As for rocksdict in pyproject.toml.
         and not sysconfig.get_config_var("Py_GIL_DISABLED")
         and find_spec("ensurepip") is not None
         and os.path.exists(os.path.join(sysconfig.get_path("include"), "Python.h"))

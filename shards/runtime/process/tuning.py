@@ -14,13 +14,16 @@ GC_THRESHOLDS: Final = (50_000, 50, 50)
 SWITCH_INTERVAL_S: Final = 0.0005
 """How long the sync thread may wait for the interpreter. The default of 5 ms would show in the slowest
 writes."""
+_OPEN_MAX: Final = 10_240
+"""macOS reports no hard limit on open files, but may refuse a soft limit above this."""
 
 
 def raise_descriptor_limit() -> None:
     """Raises the soft limit on open files to the hard one."""
     limit, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit != hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+        wanted = max(limit, _OPEN_MAX) if hard == resource.RLIM_INFINITY else hard
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 @contextmanager

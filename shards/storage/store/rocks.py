@@ -18,24 +18,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from rocksdict import (
-    AccessType,
-    BlockBasedIndexType,
-    BlockBasedOptions,
-    BottommostLevelCompaction,
-    Cache,
-    ColumnFamily,
-    CompactOptions,
-    DBCompressionType,
-    DBRecoveryMode,
-    Env,
-    Options,
-    Rdict,
-    ReadOptions,
-    WriteBatch,
-    WriteOptions,
-)
-
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Index, ReplicaId, Term
@@ -47,6 +29,7 @@ from quorate.shards.replica.interfaces.store import (
     StoreFailed,
     StoreFull,
 )
+from quorate.shards.requirements import require_rocksdb
 from quorate.shards.storage.store.background_threads import BackgroundThreads
 from quorate.shards.storage.store.batch import FAMILIES, LOG, META, STATE, STATE_RANGE, RocksBatch
 from quorate.shards.storage.store.cursors import Cursor
@@ -73,6 +56,28 @@ from quorate.shards.storage.store.reclaiming.scan_timing import ScanTiming
 from quorate.shards.storage.store.recovery import prepare, repair_log, view_of_options, view_without_log
 from quorate.shards.storage.store.space import DiskSpace
 from quorate.shards.storage.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds, forward
+
+try:
+    from rocksdict import (
+        AccessType,
+        BlockBasedIndexType,
+        BlockBasedOptions,
+        BottommostLevelCompaction,
+        Cache,
+        ColumnFamily,
+        CompactOptions,
+        DBCompressionType,
+        DBRecoveryMode,
+        Env,
+        Options,
+        Rdict,
+        ReadOptions,
+        WriteBatch,
+        WriteOptions,
+    )
+except ModuleNotFoundError:
+    require_rocksdb()
+    raise
 
 _MIB: Final = 1 << 20
 OPEN_TABLES_MAX: Final = 512

@@ -8,6 +8,7 @@ and the node then deletes the file, to have room for the little that it must wri
 from __future__ import annotations
 
 import os
+import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -137,7 +138,8 @@ class DiskSpace:
         ``OSError``."""
         descriptor = open_to_write(self._file, os.O_WRONLY)
         try:
-            os.posix_fallocate(descriptor, 0, self.reserve // _KEPT_DIVISOR)
+            if sys.platform != "darwin":
+                os.posix_fallocate(descriptor, 0, self.reserve // _KEPT_DIVISOR)
         except OSError:
             self._file.unlink(missing_ok=True)
             raise

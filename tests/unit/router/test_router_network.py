@@ -30,6 +30,7 @@ trio.run(main)
 """
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for a network namespace")
 def test_the_ipv6_wildcard_accepts_ipv4_clients_too() -> None:
     if subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
         pytest.skip("needs the right to make a network namespace")

@@ -16,7 +16,7 @@ from quorate.router.links.poller import SelectorEpoll, SystemPoller
 from tests.helpers.waiting import GUARD_S
 
 
-@pytest.fixture(params=[select.epoll, SelectorEpoll])
+@pytest.fixture(params=[select.epoll, SelectorEpoll] if hasattr(select, "epoll") else [SelectorEpoll])
 def poller(request: pytest.FixtureRequest) -> Iterator[SystemPoller]:
     with closing(SystemPoller(request.param)) as made:
         yield made

@@ -7,9 +7,11 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from quorate.shards.runtime.process import interpreter
 from quorate.shards.runtime.process.interpreter import is_preferred, optimization_of
 
 ROOT = Path(__file__).parents[5]
@@ -39,6 +41,14 @@ def test_the_settings_of_a_build_tell_whether_it_is_optimized(settings, schemes,
 def test_the_file_run_alone_tells_make_whether_to_prefer_this_python():
     done = subprocess.run([sys.executable, "-I", ROOT / "shards/runtime/process/interpreter.py"], check=False)
     assert done.returncode == (0 if is_preferred() else 1)
+
+
+@pytest.mark.parametrize(("minor", "expected"), [(10, False), (14, True), (15, False)])
+def test_only_a_python_that_can_run_a_node_is_preferred(minor, expected, monkeypatch):
+    monkeypatch.setattr(interpreter, "optimization", lambda: interpreter.OPTIMIZED)
+    has_headers = is_preferred()
+    monkeypatch.setattr(interpreter, "sys", SimpleNamespace(version_info=(3, minor, 0)))
+    assert is_preferred() == (expected and has_headers)
 
 
 def python(folder: Path, name: str, *, is_optimized: bool) -> Path:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -42,6 +43,7 @@ def test_a_node_takes_no_new_data_until_there_is_clearly_more_space(disk: Disk, 
     assert found == [0, 0, 1, 1, 2, 1, 1, 0, 0]
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for posix_fallocate")
 def test_space_that_was_kept_is_given_up_when_another_program_takes_all(disk: Disk, tmp_path: Path) -> None:
     space = DiskSpace(tmp_path, keeps=True, now=lambda: disk.now)
     assert space.must_keep

@@ -143,6 +143,7 @@ def test_a_file_that_another_user_left_is_named(as_nobody: Path) -> None:
         StoreDirectory.open(as_nobody, "n1")
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for /proc")
 def test_the_whole_path_of_a_new_store_is_synced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "made by a script").mkdir()
     path = tmp_path / "made by a script" / "and" / "by" / "the node"
@@ -158,6 +159,7 @@ def test_the_whole_path_of_a_new_store_is_synced(tmp_path: Path, monkeypatch: py
     assert {str(path), *(str(parent) for parent in path.parents)} <= synced
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for /proc")
 def test_a_path_may_lead_through_directories_that_cannot_be_synced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
