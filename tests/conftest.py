@@ -18,7 +18,13 @@ from tests.helpers.progress import silence_progress
 if TYPE_CHECKING:
     from quorate.testing import Cluster, Node
 
-pytest_plugins = ["tests.completeness", "tests.parts", "tests.seeding", "tests.time_limit"]
+pytest_plugins = [
+    "tests.completeness",
+    "tests.parts",
+    "tests.refinements",
+    "tests.seeding",
+    "tests.time_limit",
+]
 
 for _number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
     if signal.getsignal(_number) is signal.SIG_IGN:

@@ -17,6 +17,7 @@ from quorate.ops.generators.page_text import bullets, flags_as_code, in_sections
 from quorate.ops.nodes import database
 from quorate.ops.nodes.options import DECLARED, flag_of
 from quorate.ops.proxy import running as proxy
+from quorate.primitives.runtime import checks
 from quorate.router import addresses, tokens
 from quorate.router.tls.certificates import ENVIRONMENT as TLS
 from quorate.shards.runtime.process.config import SALT_VARIABLE
@@ -111,6 +112,7 @@ def variables() -> Iterator[str]:
             tokens.TOKEN: "The user's token",
             tokens.TOKEN_FILE: "The file with the user's token",
             tokens.PLAINTEXT: "`1` permits sending a token to another host without TLS",
+            checks.SWITCH: "`off` turns off the Python client's [refinements](compatibility.md#refinements)",
         },
         "Read by commands only": {
             contexts.VARIABLE: f"The name of the context to use, unless `{addresses.VARIABLE}` is set",

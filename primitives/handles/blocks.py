@@ -1,7 +1,8 @@
 """Parts for ``async with`` blocks that any task may leave.
 
 Cancel scopes and task groups belong to the task that entered them, and must end in order. That holds for a
-statement in a coroutine. It does not hold for a block in an async generator or on an exit stack.
+statement in a coroutine. It does not hold for a block in an async generator or on an exit stack. Only a
+refinement from ``primitives/runtime/`` can cancel such a block, so it is refused if that fails its check.
 """
 
 from __future__ import annotations
@@ -19,8 +20,15 @@ import anyio
 from quorate.primitives.backoff import Pauses
 from quorate.primitives.handles.callers import GIVE_UP, current_callers
 from quorate.primitives.handles.handle import ClientPort, Taking
-from quorate.primitives.runtime.cancelling import Canceller, canceller, task_in
-from quorate.primitives.runtime.checks import check_cancelling, check_frames
+from quorate.primitives.runtime.cancelling import AsyncioCanceller, Canceller, task_in, trio_canceller
+from quorate.primitives.runtime.checks import (
+    check_anyio,
+    check_frames,
+    check_generators,
+    check_swallowing,
+    check_trio,
+    works,
+)
 from quorate.primitives.runtime.frames import current_task, is_at_yield, origin_of_block, running_trio
 
 T = TypeVar("T")
@@ -121,13 +129,21 @@ class BlockScope(Protocol):
 def block_scope(port: ClientPort | None = None, held: object = None) -> BlockScope:
     """Returns a scope for the block whose ``__aenter__`` is running, and that holds ``held`` of a client.
 
-    Under asyncio it is never a scope of anyio, which would also cancel each wait of the block's cleanup."""
-    check_frames()
-    origin = origin_of_block()
-    if origin.stays_in_task and running_trio() is not None:
-        return anyio.CancelScope()
-    check_cancelling()
-    return _LooseScope(origin.generator, port, held)
+    Under asyncio it is never a scope of anyio, which would also cancel each wait of the block's cleanup.
+    Raises UnsupportedRuntime if nothing could cancel the block."""
+    origin, trio = origin_of_block(reads_bytecode=works(check_frames)), running_trio()
+    if not origin.stays_in_task:
+        (check_anyio if trio is None else check_trio)()
+        if origin.generator is not None:
+            check_generators()
+    elif trio is not None:
+        scope: BlockScope = trio.CancelScope()
+        return scope
+    return _LooseScope(_asyncio_canceller if trio is None else trio_canceller, origin.generator, port, held)
+
+
+def _asyncio_canceller(task: object) -> Canceller:
+    return AsyncioCanceller(task, sees_shields=works(check_anyio), sees_swallowing=works(check_swallowing))
 
 
 class _LooseScope:
@@ -149,7 +165,13 @@ class _LooseScope:
         "_task",
     )
 
-    def __init__(self, generator: FrameType | None, port: ClientPort | None, held: object) -> None:
+    def __init__(
+        self,
+        canceller: Callable[[object], Canceller],
+        generator: FrameType | None,
+        port: ClientPort | None,
+        held: object,
+    ) -> None:
         self._port: Final = port
         self._held = held
         self._generator: Final = generator
@@ -246,16 +268,32 @@ def for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContex
     whose ``__aenter__`` is running."""
     if running_trio() is None:
         return manager
-    check_frames()
-    return manager if origin_of_block().stays_in_task else _Hosted(manager)
+    origin = origin_of_block(reads_bytecode=works(check_frames))
+    if origin.stays_in_task:
+        return manager
+    can_cancel = works(check_trio) and (origin.generator is None or works(check_generators))
+    return _Hosted(manager, block_scope() if can_cancel else _NoScope())
+
+
+class _NoScope:
+    """Cancels nothing. That is safe for the block of a client or node, whose calls raise once it fails."""
+
+    def cancel(self) -> None:
+        """The block gets the failure when it ends."""
+
+    def __enter__(self) -> None:
+        """The block begins."""
+
+    def __exit__(self, *_: object) -> None:
+        """The block ends."""
 
 
 class _Hosted(Taking, Generic[T]):
     """A block that a background task is in, for as long as the program's block lasts."""
 
-    def __init__(self, manager: AbstractAsyncContextManager[T]) -> None:
+    def __init__(self, manager: AbstractAsyncContextManager[T], scope: BlockScope) -> None:
         self._manager: Final = manager
-        self._scope: Final = block_scope()
+        self._scope: Final = scope
         self._host: Final = Background(self._run)
         self._entered: Final = anyio.Event()
         self._leaving: Final = anyio.Event()

@@ -1,8 +1,9 @@
 """Finds out who calls: which task or thread, and which ``with`` statement.
 
 Python does not tell ``__exit__`` which ``__enter__`` it belongs to, and the two may run in different tasks or
-threads. So this module looks at the stack. ``runtime/frames.py`` reads the bytecode, and names the constants
-and the versions of CPython that this relies on.
+threads. But a ``with`` statement makes both calls from one frame, so that frame identifies its block. For
+wrappers and calls by hand, refinements from ``runtime/frames.py`` tell more. Without them, an exit that fits
+several blocks is refused.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from types import FrameType
 from typing import Any, Final, Generic, TypeVar
 from weakref import ref
 
-from quorate.primitives.runtime.checks import check_frames
+from quorate.primitives.runtime.checks import check_frames, check_stacks, check_wait_for, works
 from quorate.primitives.runtime.frames import (
     anchor_of,
     current_task,
@@ -22,10 +23,14 @@ from quorate.primitives.runtime.frames import (
     in_wait_for,
     is_entering,
     owner_of,
+    plain_anchor_of,
     running_trio,
+    seems_statement,
 )
 
 T = TypeVar("T")
+
+_NOT_ENTERED: Final = "a block that was not entered cannot be left"
 
 
 def _run_of_trio() -> object:
@@ -77,10 +82,18 @@ def current_callers() -> list[object]:
     if caller is not None:
         return [caller]
     tasks = [current_task()]
-    if sys.version_info < (3, 12) and running_trio() is None:
+    if sys.version_info < (3, 12) and running_trio() is None and works(check_wait_for):
         while (waiting := in_wait_for(tasks[-1])) is not None and waiting not in tasks:
             tasks.append(waiting)
     return tasks
+
+
+def _is_refined() -> bool:
+    return works(check_frames) and works(check_stacks)
+
+
+def _anchor(frame: FrameType) -> object:
+    return anchor_of(frame) if _is_refined() else plain_anchor_of(frame, reads_stacks=works(check_stacks))
 
 
 class Entry(Generic[T]):
@@ -90,9 +103,8 @@ class Entry(Generic[T]):
 
     def __init__(self, frame: FrameType, caller: object) -> None:
         """``frame`` calls ``__enter__`` or ``__aenter__``, in the task or thread ``caller``."""
-        check_frames()
-        self.is_statement: Final = is_entering(frame)
-        self.anchor: Final = frame if self.is_statement else anchor_of(frame)
+        self.is_statement: Final = is_entering(frame) if _is_refined() else seems_statement(frame)
+        self.anchor: Final = frame if self.is_statement else _anchor(frame)
         self.owner: Final = frame if self.is_statement else owner_of(frame)
         self.caller: Final = ref(caller)
         self.held: T
@@ -140,7 +152,10 @@ class OpenBlocks(Generic[T]):
 
     def _find(self, frame: FrameType, caller: object) -> Entry[T]:
         """Returns the last block of the same anchor, of the same wrapping object, or of the same caller."""
-        anchor = anchor_of(frame)
+        for entry in self._anchored.get(id(frame), [])[:1]:
+            if len(self._open) == 1 and entry in self._open:
+                return entry
+        anchor = _anchor(frame)
         anchored = [entry for entry in self._anchored.get(id(anchor), [])[:] if entry in self._open]
         if anchored and anchor is frame:
             return anchored[-1]
@@ -149,6 +164,14 @@ class OpenBlocks(Generic[T]):
             return both[-1]
         entries = list(self._open)
         owned = [entry for entry in entries if entry.owner is owner and not entry.is_statement]
+        if not _is_refined():
+            if owned:
+                return self._any_of(owned) if owner is None else _only(owned)
+            if anchored:
+                return anchored[-1]
+            if (entry := _only(entries)).is_statement and entry.caller() is not caller:
+                raise RuntimeError(_NOT_ENTERED)
+            return entry
         if anchored and all(entry.anchor is not None for entry in owned):
             return anchored[-1]
         if owner is None and (over := self._first_over(owned)) is not None:
@@ -170,11 +193,18 @@ class OpenBlocks(Generic[T]):
 
     def _any_of(self, entries: list[Entry[T]]) -> Entry[T]:
         """Returns one of the blocks that an exit fits equally well, if that harms none of the others."""
-        if not entries:
-            raise RuntimeError("a block that was not entered cannot be left")
-        if len(entries) > 1 and self._is_over is None:
-            raise RuntimeError(
-                f"other tasks have entered {len(entries)} blocks of this handle, and nothing tells which one "
-                "to leave: enter and leave the grant instead, as in `async with await lock.acquire()`"
-            )
+        if not entries or self._is_over is None:
+            return _only(entries)
         return self._first_over(entries) or entries[0]
+
+
+def _only(entries: list[Entry[T]]) -> Entry[T]:
+    """Returns the one block that an exit fits. Raises RuntimeError rather than guess."""
+    if not entries:
+        raise RuntimeError(_NOT_ENTERED)
+    if len(entries) > 1:
+        raise RuntimeError(
+            f"{len(entries)} blocks of this handle are open, and nothing tells which one to leave: enter and "
+            "leave the grant instead, as in `async with await lock.acquire()` or `with lock.acquire()`"
+        )
+    return entries[0]

@@ -1,7 +1,8 @@
 """Cancels a task that has entered no cancel scope for it.
 
-Neither trio nor anyio offers that, so this module uses their private attributes. Under trio, only blocks in
-async generators and on exit stacks depend on it: see ``handles/blocks.py``.
+trio does not offer that, so this module uses its private attributes. Only blocks in async generators and on
+exit stacks depend on them: see ``handles/blocks.py``. asyncio has ``Task.cancel``. There, private attributes
+only serve to respect anyio's shields, and to notice a swallowed cancellation.
 """
 
 from __future__ import annotations
@@ -37,9 +38,9 @@ class Canceller(Protocol):
         """Stops cancelling. Returns whether the running task was cancelled, and by nothing else."""
 
 
-def canceller(task: Any) -> Canceller:
-    """Returns a canceller for the block that ``task`` enters now."""
-    return _OnAsyncio(task) if running_trio() is None else _OnTrio(task)
+def trio_canceller(task: Any) -> Canceller:
+    """Returns a canceller for the block that a task of trio enters now."""
+    return _OnTrio(task)
 
 
 class _OnTrio:
@@ -98,11 +99,14 @@ def _statuses(task: Any) -> Iterator[Any]:
         status = status.parent
 
 
-class _OnAsyncio:
-    """Cancels once, as ``asyncio.timeout`` does, but not inside a shield of anyio."""
+class AsyncioCanceller:
+    """Cancels once, as ``asyncio.timeout`` does, but not inside a shield of anyio that it sees."""
 
-    def __init__(self, task: Any) -> None:
-        self._older: Final = list(scopes_of_anyio(task))
+    def __init__(self, task: Any, *, sees_shields: bool, sees_swallowing: bool) -> None:
+        """``task`` enters the block now. Without the two refinements, it uses only documented APIs."""
+        self._sees_shields: Final = sees_shields
+        self._sees_swallowing: Final = sees_swallowing
+        self._older: Final = list(scopes_of_anyio(task)) if sees_shields else []
         self._task: Any = None
         self._requests = 0
         self._others: int = task.cancelling()
@@ -119,13 +123,15 @@ class _OnAsyncio:
             sharers.append(self)
             self.is_spent = True
         if not self.is_spent and self._can_reach(task) and not task.done():
-            if not self._requests and task.cancelling() and not is_being_cancelled(task):
+            has_others = not self._requests and task.cancelling()
+            if has_others and self._sees_swallowing and not is_being_cancelled(task):
                 self._first, self._others = id(task), task.cancelling()
             task.cancel()
             self._requests += 1
             self.is_spent = True
             sharers[:] = sharers or [self]
-            self._follow(task, task)
+            if self._sees_swallowing:
+                self._follow(task, task)
         return not task.done()
 
     def _follow(self, task: Any, cancelled: Any) -> None:
@@ -144,7 +150,8 @@ class _OnAsyncio:
     def _can_reach(self, task: Any) -> bool:
         """The running task would get the cancellation at its next wait, which may come after the block. A
         cancelled scope of anyio could take it for its own, and end it."""
-        inner = [scope for scope in scopes_of_anyio(task) if scope not in self._older]
+        scopes = scopes_of_anyio(task) if self._sees_shields else ()
+        inner = [scope for scope in scopes if scope not in self._older]
         return task is not current_task() and not any(scope.shield or scope.cancel_called for scope in inner)
 
     def repeat(self) -> None:
@@ -152,7 +159,8 @@ class _OnAsyncio:
 
     def after_step(self, task: Any, call: Callable[..., object]) -> None:
         # A timer could miss every gap between two shields, as in a loop over anyio's `to_thread.run_sync`.
-        after_step(task, call)
+        if self._sees_shields:
+            after_step(task, call)
 
     def withdraw(self) -> bool:
         task, requests, self._task, self._requests = self._task, self._requests, None, 0
@@ -169,7 +177,7 @@ class _OnAsyncio:
         return requests > 0 and task is current_task() and task.cancelling() <= others
 
 
-_sharers: Final[WeakKeyDictionary[Any, list[_OnAsyncio]]] = WeakKeyDictionary()
+_sharers: Final[WeakKeyDictionary[Any, list[AsyncioCanceller]]] = WeakKeyDictionary()
 """By task of asyncio: the blocks for which it was cancelled, and which it has not left yet."""
 
 

@@ -1,62 +1,147 @@
-"""Tries out what the client assumes of Python, trio and anyio, once, before it relies on it."""
+"""Tries out each refinement once, before the client relies on it.
+
+A ``check_`` function raises UnsupportedRuntime, which says what the client cannot do. Code that can go on
+without the refinement asks :func:`works`. Code that cannot lets the error refuse the block.
+"""
 
 from __future__ import annotations
 
 import math
+import os
 import platform
 import sys
 from collections.abc import AsyncIterator, Callable, Generator
+from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from functools import cache
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, Final
 
 import anyio
 
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.runtime import cancelling, frames, interrupting, swallowing
 
+SWITCH: Final = "QUORATE_REFINEMENTS"
+"""If this environment variable is ``off``, every check fails, and nothing is logged."""
+
+_IN_A_COROUTINE: Final = "write `async with` directly in a coroutine"
+_failures: Final[dict[Callable[[], None], str]] = {}
+_logs: Final[list[Callable[[str], None]]] = []
+
 
 class UnsupportedRuntime(QuorateError):
-    """This release of Quorate cannot guard blocks with these versions of Python, trio or anyio."""
+    """A refinement does not work with these versions of Python, trio or anyio."""
+
+
+def log_failed_checks(warn: Callable[[str], None]) -> None:
+    """Gives :func:`works` the client's log, since this layer does no output itself."""
+    _logs.append(warn)
+
+
+@cache
+def works(check: Callable[[], None]) -> bool:
+    """Whether a refinement passes its check. Logs a failure once."""
+    if _are_off():
+        return False
+    try:
+        check()
+    except UnsupportedRuntime as error:
+        text = str(error)
+        if _failures.setdefault(check, text) is text:  # Several threads may have checked at once.
+            for warn in _logs:
+                warn(text)
+        return False
+    return True
 
 
 @cache
 def check_frames() -> None:
-    """Raises UnsupportedRuntime unless the stack tells what ``frames.py`` reads from it."""
-    _check(_frames_are_understood, "tell which block a `with` statement leaves", ())
-    _check(_ends_are_noticed, "tell when a `with` statement ends", ())
+    """Bytecode tells a ``with`` statement from a call by hand."""
+    what = "tell which of a handle's blocks a call of `__exit__` or `__aexit__` by hand leaves"
+    _check(_statements_are_understood, what, "enter the grant instead of the handle")
 
 
-def check_cancelling() -> None:
-    """Raises UnsupportedRuntime unless ``cancelling.py`` works with the running event loop."""
+def check_stacks() -> None:
+    """An exit stack's private callbacks identify it."""
+    what = "tell which of a handle's blocks an exit stack leaves after `pop_all`"
+    _check(_stacks_are_followed, what, "enter the grant instead of the handle")
+
+
+@cache
+def check_generators() -> None:
+    """Bytecode and the garbage collector tell which task waits in an async generator."""
+    _check(_generators_are_understood, "cancel a block in an async generator", _IN_A_COROUTINE)
+
+
+def check_trio() -> None:
+    """A scope can be inserted into trio's private tree of cancel scopes. Call it in a task of trio."""
     _check_cancelling(frames.running_trio())
+
+
+def check_anyio() -> None:
+    """anyio's private state shows the shields around a task. Call it in a task of asyncio."""
+    _check_cancelling(None)
 
 
 @cache
 def _check_cancelling(trio: Any) -> None:
-    what = "cancel a block whose lock is lost"
+    what = "cancel a block that is in a generator, on an exit stack or entered by hand"
     if trio is None:
-        _check(_scopes_of_anyio_are_found, what, ("anyio",))
-        _check(_cleanups_are_seen, what, ())
+        what += ", nor respect anyio's shields in other blocks"
+        _check(_scopes_of_anyio_are_found, what, _IN_A_COROUTINE, "anyio")
     else:
-        _check(lambda: _trio_is_cancelled(trio), what, ("trio",))
+        _check(lambda: _trio_is_cancelled(trio), what, _IN_A_COROUTINE, "trio")
 
 
-def _check(holds: Callable[[], bool], what: str, packages: tuple[str, ...]) -> None:
+def check_swallowing() -> None:
+    """Private fields and the garbage collector show a dropped cancellation. Call it in a task of asyncio."""
+    _check(
+        lambda: _cleanups_are_seen() and _groups_are_seen() and _fields_exist(),
+        "repeat a cancellation that a task group or `wait_for` drops, until one session timeout later",
+        "check `grant.lost` after them",
+        "anyio",
+    )
+
+
+def check_wait_for() -> None:
+    """On Python 3.11, private callbacks tell for which task ``wait_for`` calls. Call it under asyncio."""
+    _check(_wait_for_is_followed, "tell for which task `asyncio.wait_for` calls", "use `asyncio.timeout`")
+
+
+def check_interrupts() -> None:
+    """A finalizer notices the end of a ``with`` statement."""
+    what = "release a grant if a signal's handler raises just as its `with` block ends"
+    _check(_ends_are_noticed, what, "close the client after such an error")
+
+
+def check_futures() -> None:
+    """The stack shows whether a signal's handler has interrupted a future."""
+    what = "detect the deadlock of a signal's handler that has interrupted a future"
+    _check(lambda: hasattr(Future, "_invoke_callbacks"), what, "make no calls in handlers")
+
+
+def _are_off() -> bool:
+    return os.environ.get(SWITCH) == "off"
+
+
+def _check(holds: Callable[[], bool], what: str, remedy: str, package: str | None = None) -> None:
+    if _are_off():
+        raise UnsupportedRuntime(f"with {SWITCH}=off, Quorate cannot {what}: {remedy}, or unset the variable")
     cause = None
     try:
         if holds():
             return
     except Exception as error:
         cause = error
-    from importlib.metadata import version  # It is slow to load.
+    from importlib.metadata import PackageNotFoundError, version  # It is slow to load.
 
-    python = f"{platform.python_implementation()} {platform.python_version()}"
-    used = " with ".join([python, *(f"{name} {version(name)}" for name in packages)])
+    used = f"{platform.python_implementation()} {platform.python_version()}"
+    if package is not None:
+        with suppress(PackageNotFoundError):  # A frozen program may have no metadata.
+            used += f" with {package} {version(package)}"
     raise UnsupportedRuntime(
-        f"on {used}, this release of Quorate cannot {what}: upgrade Quorate, or install an earlier release of"
-        f" {packages[0] if packages else 'CPython'}"
+        f"on {used}, this release of Quorate cannot {what}: {remedy}, or upgrade Quorate"
     ) from cause
 
 
@@ -86,17 +171,33 @@ class _Witness:
         yield
 
 
-def _frames_are_understood() -> bool:
+def _statements_are_understood() -> bool:
     witness = _Witness()
 
-    async def items() -> AsyncIterator[None]:
+    async def blocks() -> None:
         with witness:
             witness.__enter__()
         async with witness:
             await witness.__aenter__()
         with suppress(LookupError), witness:
             raise LookupError
-        await witness
+
+    with suppress(StopIteration):
+        blocks().send(None)
+    enters, leaves, calls = (True, False), (False, True), (False, False)
+    return witness.seen == [enters, calls, leaves, enters, calls, leaves, enters, leaves]
+
+
+def _stacks_are_followed() -> bool:
+    stack = ExitStack()
+    return (
+        frames.callbacks_of(stack) is frames.callbacks_of(stack.pop_all()) is not frames.callbacks_of(stack)
+    )
+
+
+def _generators_are_understood() -> bool:
+    async def items() -> AsyncIterator[None]:
+        await _Witness()
         yield
 
     async def read() -> None:
@@ -111,9 +212,7 @@ def _frames_are_understood() -> bool:
     yields = frames.is_at_yield(generator.ag_frame)
     with suppress(StopIteration):
         generator.aclose().send(None)
-    enters, leaves, calls = (True, False), (False, True), (False, False)
-    expected = [enters, calls, leaves, enters, calls, leaves, enters, leaves]
-    return waits and yields and witness.seen == expected and frames.callbacks_of(ExitStack()) is not None
+    return waits and yields
 
 
 def _ends_are_noticed() -> bool:
@@ -135,7 +234,7 @@ def _ends_are_noticed() -> bool:
 def _trio_is_cancelled(trio: Any) -> bool:
     task = frames.current_task()
     with trio.CancelScope(shield=True):
-        canceller = cancelling.canceller(task)
+        canceller = cancelling.trio_canceller(task)
         with trio.CancelScope():
             canceller.cancel(task)
             was_cancelled = trio.current_effective_deadline() == -math.inf
@@ -168,4 +267,43 @@ def _cleanups_are_seen() -> bool:
         running.send(None)
         seen.append(swallowing.handled_by(SimpleNamespace(get_coro=lambda: running)))
     running.close()
-    return seen == [[error], []] and hasattr(frames.current_task(), "_must_cancel")
+    return seen == [[error], []]
+
+
+def _groups_are_seen() -> bool:
+    group = sys.modules["asyncio"].TaskGroup()
+
+    async def work() -> None:
+        async with group:
+            await _Witness()
+
+    running = work()
+    running.send(None)
+    try:
+        return swallowing.groups_around(SimpleNamespace(get_coro=lambda: running)) == [group]
+    finally:
+        with suppress(StopIteration):
+            running.send(None)
+
+
+def _fields_exist() -> bool:
+    """Whether each private field that ``swallowing.py`` reads is there, also those with a default."""
+    asyncio = sys.modules["asyncio"]
+    fields = [
+        (frames.current_task(), ["_must_cancel", "_fut_waiter"]),
+        (asyncio.gather(asyncio.Future()), ["_children", "_cancel_requested"]),
+        (asyncio.TaskGroup(), ["_aborting", "_errors", "_tasks"]),
+        (anyio.create_task_group(), ["_exceptions", "_tasks"]),
+    ]
+    return all(hasattr(owner, name) for owner, names in fields for name in names)
+
+
+def _wait_for_is_followed() -> bool:
+    asyncio = sys.modules["asyncio"]
+    inner, outer = asyncio.Future(), asyncio.Future()
+    waiting = asyncio.tasks.wait_for(inner, 1)
+    try:
+        waiting.send(None).add_done_callback(outer.set_result)  # As the task ``outer`` would wait.
+        return frames.in_wait_for(inner) is outer
+    finally:
+        waiting.close()

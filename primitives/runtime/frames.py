@@ -1,13 +1,15 @@
 """Reads the stack and its bytecode, to find out which task and which ``with`` statement calls.
 
-Bytecode is private to CPython. The patterns below hold for 3.11 to 3.14; ``checks.py`` tests them before the
-first block, and refuses an interpreter that differs. To port them, compare with ``dis.dis`` of each
-statement:
+A frame's caller, names and flags are documented, but bytecode is private to CPython. Only ``is_entering``,
+``is_leaving`` and ``is_at_yield`` read it, and only if ``checks.py`` finds that the patterns below hold. To
+port them, compare with ``dis.dis`` of each statement:
 
     enter ``with``         BEFORE_WITH; from 3.14 on LOAD_SPECIAL, CALL
     enter ``async with``   GET_AWAITABLE 1, LOAD_CONST, SEND, YIELD_VALUE, RESUME
     leave ``with``         three loads of None, PRECALL (3.11 only), CALL; after an error WITH_EXCEPT_START
     leave ``async with``   GET_AWAITABLE 2, LOAD_CONST, SEND, YIELD_VALUE, RESUME
+
+From 3.15 on, PUSH_NULL follows GET_AWAITABLE.
 
 A frame stands somewhere within such a pattern, so the functions here walk back to its start.
 """
@@ -25,7 +27,7 @@ from typing import Any, Final, NamedTuple
 
 _CALLING: Final = frozenset(
     ("CACHE", "EXTENDED_ARG", "CALL", "SEND", "LOAD_CONST", "LOAD_COMMON_CONSTANT", "YIELD_VALUE", "RESUME")
-)
+) | {"PUSH_NULL"}
 """The instructions with which a statement calls ``__enter__`` or awaits ``__aenter__``."""
 
 _INSTRUCTION_BYTES: Final = 2
@@ -41,6 +43,7 @@ _RESUME_PLACE_MASK: Final = 3
 _RESUME_AFTER_YIELD: Final = 1
 """The low bits of RESUME's operand tell where the frame was suspended. From 3.13 on, a flag is above them."""
 
+_METHODS: Final = frozenset(("__enter__", "__aenter__", "__exit__", "__aexit__"))
 _SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "trio", "uvloop"))
 """The packages that run tasks and the jobs of thread pools."""
 
@@ -62,7 +65,7 @@ def has_returned(task: Any) -> bool:
     asyncio = sys.modules.get("asyncio")
     if asyncio is None or not asyncio.isfuture(task) or not task.done() or task.cancelled():
         return False
-    return task._exception is None  # After exception(), asyncio would not log an error that no task awaits.
+    return not task.get_stack(limit=1)  # After exception(), asyncio would not log an unretrieved error.
 
 
 def in_wait_for(task: Any) -> object:
@@ -75,6 +78,13 @@ def in_wait_for(task: Any) -> object:
                 if asyncio.isfuture(waiting):
                     return waiting
     return None
+
+
+def seems_statement(frame: FrameType) -> bool:
+    """Like :func:`is_entering` for a frame that enters a block, without bytecode: whether its function
+    neither is nor names a method of a context manager."""
+    code = frame.f_code
+    return code.co_name not in _METHODS and _METHODS.isdisjoint(code.co_names) and not _is_scheduler(frame)
 
 
 def is_entering(frame: FrameType) -> bool:
@@ -121,7 +131,10 @@ class Origin(NamedTuple):
     """The async generator that the block is in. It may yield there, and any task may resume or close it."""
 
 
-def origin_of_block() -> Origin:
+_IN_TASK: Final = Origin(True, None)
+
+
+def origin_of_block(*, reads_bytecode: bool) -> Origin:
     """Returns the origin of the block whose ``__aenter__`` is running. It looks through context managers that
     wrap the block, those of ``contextlib.asynccontextmanager`` included."""
     frame: FrameType | None = sys._getframe(1)
@@ -134,8 +147,8 @@ def origin_of_block() -> Origin:
         if code.co_flags & CO_ASYNC_GENERATOR:
             if outer is None or outer.f_code.co_name != "__aenter__":
                 return Origin(False, frame)
-        elif is_entering(frame):
-            return Origin(not is_stacked, None)
+        elif is_entering(frame) if reads_bytecode else not is_stacked and seems_statement(frame):
+            return Origin(False, None) if is_stacked else _IN_TASK
         elif code.co_name == "enter_async_context":
             stack = owner_of(frame)
         elif code.co_name != "__aenter__":
@@ -196,6 +209,19 @@ def anchor_of(frame: FrameType) -> object:
             stack: Any = owner_of(outer)
             if isinstance(stack, ExitStack | AsyncExitStack):
                 return callbacks_of(stack)
+    return None
+
+
+def plain_anchor_of(frame: FrameType, *, reads_stacks: bool) -> object:
+    """Like :func:`anchor_of`, without bytecode: the exit stack that calls, or else the nearest frame that is
+    no method of a context manager."""
+    for outer in frames_of(frame):
+        if module_of(outer) == "contextlib":
+            stack: Any = owner_of(outer)
+            if isinstance(stack, ExitStack | AsyncExitStack):
+                return callbacks_of(stack) if reads_stacks else stack
+        elif outer.f_code.co_name not in _METHODS:
+            return outer
     return None
 
 

@@ -46,7 +46,7 @@ def is_being_cancelled(task: Any) -> bool:
         or (waiter is not None and (waiter.cancelled() or getattr(waiter, "_cancel_requested", False)))
         or (isinstance(waiter, asyncio.Task) and waiter.cancelling())
         or any(isinstance(error, asyncio.CancelledError) for error in handled_by(task))
-        or any(getattr(group, "_aborting", False) for group in _groups_around(task))
+        or any(getattr(group, "_aborting", False) for group in groups_around(task))
     )
 
 
@@ -57,7 +57,7 @@ class _Follower:
         self._is_wanted: Final = is_wanted
         self._call: Final = call
         self._place: Final = _Place(task)
-        self._groups: Final = [(group, _errors_of(group)) for group in _groups_around(task)]
+        self._groups: Final = [(group, _errors_of(group)) for group in groups_around(task)]
         self._handled: Final = handled_by(task)
         self._is_swallowed = False
 
@@ -78,7 +78,7 @@ class _Follower:
         task = self._task
         if task.done() or not self._is_wanted():
             return
-        groups = _groups_around(task)
+        groups = groups_around(task)
         self._is_swallowed |= any(errors and group not in groups for group, errors in self._groups)
         if self._is_swallowed and all(error in self._handled for error in handled_by(task)):
             self._call(task)
@@ -109,7 +109,7 @@ def handled_by(task: Any) -> list[BaseException]:
     return [one for one in last if issubclass(type(one), BaseException)]
 
 
-def _groups_around(task: Any) -> list[Any]:
+def groups_around(task: Any) -> list[Any]:
     """The task groups in whose blocks the task waits. A ``with`` statement keeps the bound ``__aexit__``, or
     from Python 3.14 on the function and then the object."""
     found = []

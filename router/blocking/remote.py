@@ -25,7 +25,7 @@ from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
-from quorate.primitives.runtime.checks import check_frames
+from quorate.primitives.runtime.checks import check_interrupts, works
 from quorate.primitives.runtime.interrupting import after_statement, watched_exit
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
@@ -230,8 +230,8 @@ class _Managing(Remote):
             forget()
             self._abandon_soon()
 
-        check_frames()
-        self._unwatch = after_statement(manager, frame, abandon)
+        if works(check_interrupts):
+            self._unwatch = after_statement(manager, frame, abandon)
 
     def _abandon_soon(self) -> None:
         if self._thread.process == os.getpid() and not self._thread.is_closed:

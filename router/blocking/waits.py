@@ -11,6 +11,7 @@ from typing import Final
 
 import trio
 
+from quorate.primitives.runtime.checks import check_futures, works
 from quorate.primitives.runtime.interrupting import is_interrupted_in_future, place_in_future
 
 _SECONDS: Final = 1.0
@@ -70,6 +71,8 @@ class Flag:
 
 def holds_up(thread: threading.Thread) -> bool:
     """Whether the calling thread was interrupted inside a future, and ``thread`` is stuck in one."""
+    if not works(check_futures):
+        return False
     place = place_in_future(thread.ident or 0) if is_interrupted_in_future() else None
     if place is None:
         return False

@@ -119,6 +119,10 @@ def connect(
     **Wrappers of a lock.** A call of ``__aexit__`` by hand ends the last block of the same wrapper, or else
     of the same task. If that leaves several blocks of one handle to choose from, it raises RuntimeError and
     releases nothing. Enter the grant instead of the handle: ``async with await lock.acquire()``.
+
+    **Newer releases of Python, trio and anyio.** A block in a coroutine needs only their documented APIs. The
+    rules for generators, exit stacks, wrappers, shields under asyncio and unseen cancellations need private
+    parts. If those change, the client logs once what is weaker, and refuses a block that it cannot cancel.
     """
     if url is None:
         url = os.environ.get(VARIABLE)

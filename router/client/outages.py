@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from quorate.primitives.runtime.checks import log_failed_checks
 from quorate.router.session.node_requests import unreachable
 from quorate.router.tls.certificates import CertificateError, Credentials
 
@@ -88,6 +89,9 @@ def refresh(credentials: Credentials) -> None:
 def warn(text: str) -> None:
     """Writes a warning to the program's log."""
     _log(logging.WARNING, text, text)
+
+
+log_failed_checks(warn)
 
 
 class Outages:
