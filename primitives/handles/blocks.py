@@ -131,19 +131,57 @@ def block_scope(port: ClientPort | None = None, held: object = None) -> BlockSco
 
     Under asyncio it is never a scope of anyio, which would also cancel each wait of the block's cleanup.
     Raises UnsupportedRuntime if nothing could cancel the block."""
-    origin, trio = origin_of_block(reads_bytecode=works(check_frames)), running_trio()
-    if not origin.stays_in_task:
-        (check_anyio if trio is None else check_trio)()
-        if origin.generator is not None:
-            check_generators()
-    elif trio is not None:
-        scope: BlockScope = trio.CancelScope()
-        return scope
-    return _LooseScope(_asyncio_canceller if trio is None else trio_canceller, origin.generator, port, held)
+    origin = origin_of_block(reads_bytecode=works(check_frames))
+    if origin.stays_in_task:
+        return statement_scope(port, held)
+    is_trio, tasks = running_trio() is not None, current_callers()
+    (check_trio if is_trio else check_anyio)()
+    if origin.generator is not None:
+        check_generators()
+        tasks = tasks[-1:]
+    cancellers = [(task, trio_canceller(task) if is_trio else _asyncio_canceller(task)) for task in tasks]
+    return _LooseScope(cancellers, origin.generator, port, held)
+
+
+def statement_scope(port: ClientPort | None, held: object) -> BlockScope:
+    """Like :func:`block_scope`, for an ``async with`` statement in a coroutine. It needs no refinement."""
+    trio = running_trio()
+    scope: BlockScope = _AsyncioScope(port, held) if trio is None else trio.CancelScope()
+    return scope
 
 
 def _asyncio_canceller(task: object) -> Canceller:
     return AsyncioCanceller(task, sees_shields=works(check_anyio), sees_swallowing=works(check_swallowing))
+
+
+class _AsyncioScope:
+    """The scope of a statement under asyncio. Few blocks are ever cancelled, so only :meth:`cancel` builds
+    the :class:`_LooseScope` that does it."""
+
+    __slots__ = ("_canceller", "_held", "_loose", "_port", "_task")
+
+    def __init__(self, port: ClientPort | None, held: object) -> None:
+        self._port: Final = port
+        self._held = held
+        self._task: object = None
+        """While the block is open. The reference does the job of :class:`KeptTask`."""
+        self._loose: _LooseScope | None = None
+
+    def __enter__(self) -> None:
+        self._task = sys.modules["asyncio"].current_task()
+        self._canceller = _asyncio_canceller(self._task)
+
+    def cancel(self) -> None:
+        if self._task is not None and self._loose is None:
+            self._loose = _LooseScope([(self._task, self._canceller)], None, self._port, self._held)
+            self._loose.__enter__()
+            self._loose.cancel()
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
+    ) -> bool:
+        self._task = self._held = None
+        return self._loose is not None and self._loose.__exit__(kind, error, trace)
 
 
 class _LooseScope:
@@ -167,7 +205,7 @@ class _LooseScope:
 
     def __init__(
         self,
-        canceller: Callable[[object], Canceller],
+        cancellers: list[tuple[object, Canceller]],
         generator: FrameType | None,
         port: ClientPort | None,
         held: object,
@@ -175,11 +213,10 @@ class _LooseScope:
         self._port: Final = port
         self._held = held
         self._generator: Final = generator
-        tasks = current_callers() if generator is None else current_callers()[-1:]
-        self._task = ref(tasks[0])
+        self._task = ref(cancellers[0][0])
         """Weak, because the error of a task that has ended may keep the generator from being closed."""
-        self._canceller: Canceller = canceller(tasks[0])
-        self._outer: Final = [(ref(task), canceller(task)) for task in tasks[1:]]
+        self._canceller: Canceller = cancellers[0][1]
+        self._outer: Final = [(ref(task), canceller) for task, canceller in cancellers[1:]]
         """The tasks that wait for it in ``asyncio.wait_for``. If it ends first, the block is theirs."""
         self._delivering: Background | None = None
         self._is_open = False
@@ -261,6 +298,12 @@ class _LooseScope:
         if own is not None and rest is not None:
             raise rest from None
         return rest is None
+
+
+def shelter(seconds: float) -> anyio.CancelScope:
+    """Returns a shielded cancel scope with a timeout. trio's own costs less than anyio's wrapper of it."""
+    scope: anyio.CancelScope = (running_trio() or anyio).move_on_after(seconds, shield=True)
+    return scope
 
 
 def for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContextManager[T]:

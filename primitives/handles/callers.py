@@ -18,7 +18,6 @@ from weakref import ref
 from quorate.primitives.runtime.checks import check_frames, check_stacks, check_wait_for, works
 from quorate.primitives.runtime.frames import (
     anchor_of,
-    current_task,
     frames_of,
     in_wait_for,
     is_entering,
@@ -81,8 +80,11 @@ def current_callers() -> list[object]:
     caller = CALLER.get()
     if caller is not None:
         return [caller]
-    tasks = [current_task()]
-    if sys.version_info < (3, 12) and running_trio() is None and works(check_wait_for):
+    trio = running_trio()
+    if trio is not None:
+        return [trio.lowlevel.current_task()]
+    tasks = [sys.modules["asyncio"].current_task()]
+    if sys.version_info < (3, 12) and works(check_wait_for):
         while (waiting := in_wait_for(tasks[-1])) is not None and waiting not in tasks:
             tasks.append(waiting)
     return tasks
@@ -143,8 +145,17 @@ class OpenBlocks(Generic[T]):
                 self._anchored.pop(id(entry.anchor), None)
         return was_open
 
+    def leave_sole(self, frame: FrameType) -> T | None:
+        """Like :meth:`leave`, if only one block is open and ``frame`` has entered it. Otherwise None."""
+        for entry in self._anchored.get(id(frame), ()):
+            if len(self._open) == 1 and self.discard(entry):
+                return entry.held
+        return None
+
     def leave(self, frame: FrameType, caller: object) -> T:
         """Forgets the block that ``frame`` leaves in the task or thread ``caller``. Returns what it holds."""
+        if (held := self.leave_sole(frame)) is not None:
+            return held
         while True:
             entry = self._find(frame, caller)
             if self.discard(entry):  # Otherwise another thread was quicker.
@@ -152,9 +163,6 @@ class OpenBlocks(Generic[T]):
 
     def _find(self, frame: FrameType, caller: object) -> Entry[T]:
         """Returns the last block of the same anchor, of the same wrapping object, or of the same caller."""
-        for entry in self._anchored.get(id(frame), [])[:1]:
-            if len(self._open) == 1 and entry in self._open:
-                return entry
         anchor = _anchor(frame)
         anchored = [entry for entry in self._anchored.get(id(anchor), [])[:] if entry in self._open]
         if anchored and anchor is frame:

@@ -19,14 +19,15 @@ The trap: a process can be paused between a check and its next action. Only the 
 from __future__ import annotations
 
 import sys
-from contextlib import ExitStack, suppress
+from contextlib import suppress
+from inspect import CO_COROUTINE
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, NamedTuple, Self, TypeVar
 
 import anyio
 
 from quorate.primitives.errors import Code, InvariantViolation, QuorateError, SessionLost
-from quorate.primitives.handles.blocks import BlockScope, block_scope
+from quorate.primitives.handles.blocks import BlockScope, block_scope, shelter, statement_scope
 from quorate.primitives.handles.callers import Entry, OpenBlocks, current_callers
 from quorate.primitives.handles.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
 from quorate.primitives.handles.reference import Reference
@@ -76,21 +77,23 @@ def has_failed(error: BaseException) -> bool:
 class _BlockGuard:
     """Cancels a block when a lease is lost, except while a release is under way or done."""
 
-    __slots__ = ("_entered", "_guard", "_lease", "_scope")
+    __slots__ = ("_guard", "_is_entered", "_lease", "_scope")
 
     def __init__(self, lease: Lease, scope: Cancellable) -> None:
         self._lease: Final = lease
         self._scope: Final = scope
-        self._entered: Final = ExitStack()
         self.start()
 
     def start(self) -> None:
         """Cancels the block at once if the lease is lost already."""
-        self._guard = self._entered.enter_context(self._lease.guard(self._scope))
+        self._guard = self._lease.guard(self._scope).__enter__()
+        self._is_entered = True
 
     def stop(self) -> None:
         """May be repeated."""
-        self._entered.close()
+        if self._is_entered:
+            self._is_entered = False
+            self._guard.__exit__(None, None, None)
 
     @property
     def lost(self) -> bool:
@@ -276,9 +279,9 @@ class Held(Taking):
     async def _release_after_success(self) -> None:
         """Releases it after a block without an error, shielded from cancellation for ``RELEASE_SECONDS``.
         The wait ends with the lease, since the cluster then releases it anyway."""
-        with anyio.move_on_after(RELEASE_SECONDS, shield=True) as shelter:
+        with shelter(RELEASE_SECONDS) as sheltered:
             await self.release()
-        if shelter.cancelled_caught:
+        if sheltered.cancelled_caught:
             # The release goes on in the background. This command is applied after it, so its answer shows
             # that it is done.
             with anyio.CancelScope() as scope, self._lease.guard(scope):
@@ -292,7 +295,7 @@ class Held(Taking):
     async def _release_after_error(self, error: BaseException) -> None:
         """Releases it while the block's ``error`` propagates. An error of the release does not replace
         that."""
-        with suppress(QuorateError), anyio.move_on_after(RELEASE_SECONDS, shield=True):
+        with suppress(QuorateError), shelter(RELEASE_SECONDS):
             await self.release()
 
     @property
@@ -317,13 +320,17 @@ class Held(Taking):
         if self._scope is not None:
             raise RuntimeError(f"{self.WHAT} that was granted is for one block")
         try:
-            self._scope = block_scope(self._port, self)
+            scope = block_scope(self._port, self)
         except UnsupportedRuntime as error:
             await self._release_after_error(Interrupted(error))
             raise
-        self._scope.__enter__()
-        self._guard = _BlockGuard(self._lease, self._scope)
+        self._begin_block(scope)
         return self
+
+    def _begin_block(self, scope: BlockScope) -> None:
+        self._scope = scope
+        scope.__enter__()
+        self._guard = _BlockGuard(self._lease, scope)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -408,8 +415,13 @@ class Acquirer(Taking, Generic[H]):
 
     async def __aenter__(self) -> H:
         """Acquires the lock for a block; see :meth:`acquire`."""
-        entry: Entry[H] = Entry(sys._getframe(1), current_callers()[-1])
-        grant = await (await self.acquire()).__aenter__()
+        frame = sys._getframe(1)
+        entry: Entry[H] = Entry(frame, current_callers()[-1])
+        grant = await self.acquire()
+        if entry.is_statement and frame.f_code.co_flags & CO_COROUTINE:
+            grant._begin_block(statement_scope(grant._port, grant))  # Saves the search for its origin.
+        else:
+            await grant.__aenter__()
         self._blocks.add(entry, grant)
         return grant
 
@@ -417,7 +429,8 @@ class Acquirer(Taking, Generic[H]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
-        grant = self._blocks.leave(sys._getframe(1), current_callers()[-1])
+        frame = sys._getframe(1)
+        grant = self._blocks.leave_sole(frame) or self._blocks.leave(frame, current_callers()[-1])
         return await grant.__aexit__(kind, error, trace)
 
     if not TYPE_CHECKING:  # Type checkers find these mistakes themselves.
