@@ -29,9 +29,17 @@ def interrupt_soon():
 
 
 def start(node: Cluster, program: str) -> subprocess.Popen[str]:
-    """Runs a program, which finds the cluster in its environment."""
+    """Runs a program, which finds the cluster in its environment. It may fork beside threads."""
     return subprocess.Popen(
-        [sys.executable, "-W", "error", "-c", START + program],
+        [
+            sys.executable,
+            "-W",
+            "error",
+            "-W",
+            "ignore:This process:DeprecationWarning",
+            "-c",
+            START + program,
+        ],
         env=environment(QUORATE_URL=node.url),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

@@ -142,13 +142,14 @@ class Dev:
 
 @cache
 def loaded_command() -> list[str]:
-    """Like ``COMMAND``, for commands that do not need to load the program anew. Only Linux can do that."""
-    return loading.start(environment(PYTHONPATH=str(CODE))) if sys.platform == "linux" else COMMAND
+    """Like ``COMMAND``, for commands that do not need to load the program anew. That needs ``pidfd_open``,
+    which macOS and the Pythons of conda-forge lack."""
+    return loading.start(environment(PYTHONPATH=str(CODE))) if hasattr(os, "pidfd_open") else COMMAND
 
 
 def program(text: str) -> list[str]:
     """The command line of a program in Python, which makes errors of warnings."""
-    command = [sys.executable, "-W", "error"] if sys.platform != "linux" else loaded_command()
+    command = [sys.executable, "-W", "error"] if loaded_command() is COMMAND else loaded_command()
     return [*command, "-c", text]
 
 
