@@ -73,6 +73,7 @@ PACKAGES: Final = {
     "bench.cancellations": "bench.verify.cancellations",
     "bench.catchup": "bench.load.catchup",
     "bench.checker": "bench.verify.checker",
+    "bench.cost": "bench.load.cost",
     "bench.etcd_api": "bench.verify.etcd_api",
     "bench.fleet": "bench.load.fleet",
     "bench.growth": "bench.load.growth",

@@ -6,7 +6,7 @@ import os
 import secrets
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from importlib.util import find_spec
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +15,7 @@ from kombu import Connection
 from quorate.bench.harness.launcher import find_program, run
 from quorate.bench.harness.nodes.cluster import Cluster
 from quorate.bench.harness.ports import free_node_port, free_ports, listens
+from quorate.bench.harness.redis_server import redis_server
 from quorate.bench.harness.servers import Servers, node_names
 from quorate.bench.load.tasks.app import TRANSPORT
 
@@ -44,20 +45,6 @@ def quorate(directory: Path) -> Iterator[str]:
             yield cluster.url()
     finally:
         cluster.stop()
-
-
-@contextmanager
-def redis(directory: Path) -> Iterator[str]:
-    """One server that writes nothing to disk."""
-    if find_spec("redis") is None:
-        raise RuntimeError("the client for Redis is missing; run pip install 'celery[redis]'")
-    program, (port,), servers = _program("redis-server", "redis-server"), free_ports(1), Servers(directory)
-    try:
-        servers.start("redis", [program, "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
-        servers.wait(lambda: listens(port))
-        yield f"redis://127.0.0.1:{port}"
-    finally:
-        servers.stop()
 
 
 @contextmanager
@@ -108,6 +95,6 @@ def rabbitmq(directory: Path) -> Iterator[str]:
 
 BROKERS: Final[dict[str, Callable[[Path], AbstractContextManager[str]]]] = {
     "quorate": quorate,
-    "redis": redis,
+    "redis": partial(redis_server, otherwise="leave it out of --brokers"),
     "rabbitmq": rabbitmq,
 }

@@ -1,0 +1,30 @@
+"""Runs Redis on loopback, for comparisons."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+
+from quorate.bench.harness.launcher import find_program
+from quorate.bench.harness.ports import free_ports, listens
+from quorate.bench.harness.servers import Servers
+
+
+@contextmanager
+def redis_server(directory: Path, otherwise: str) -> Iterator[str]:
+    """Yields the URL of one server that writes nothing to disk. Raises RuntimeError if the server or its
+    client is missing; ``otherwise`` tells the user how to do without."""
+    if find_spec("redis") is None:
+        raise RuntimeError(f"the client for Redis is missing; run pip install redis, or {otherwise}")
+    program = find_program("redis-server")
+    if program is None:
+        raise RuntimeError(f"redis-server is not on the PATH; install redis-server, or {otherwise}")
+    (port,), servers = free_ports(1), Servers(directory)
+    try:
+        servers.start("redis", [program, "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
+        servers.wait(lambda: listens(port))
+        yield f"redis://127.0.0.1:{port}"
+    finally:
+        servers.stop()

@@ -1,0 +1,1 @@
+"""Measures the CPU time that calls cost a program, beside redis-py."""

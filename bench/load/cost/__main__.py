@@ -1,0 +1,135 @@
+"""How much CPU time one call costs the program that makes it, in all its threads.
+
+One caller uses one node. The kinds of calls take turns in each round, and the table has the medians. The
+program starts and ends all servers itself, on loopback. It needs redis-server on the PATH, and Python's
+client for Redis.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import ExitStack
+from importlib import import_module
+from statistics import median
+from typing import Final
+
+from quorate.bench.harness.arguments import count, option
+from quorate.bench.harness.launcher import a_directory, product
+from quorate.bench.harness.nodes.cluster import Cluster
+from quorate.bench.harness.ports import free_node_port
+from quorate.bench.harness.program import Program
+from quorate.bench.harness.redis_server import redis_server
+from quorate.bench.harness.servers import make_directory
+from quorate.router.blocking.client import connect as connect_blocking
+from quorate.router.client.client import connect
+
+RATIOS: Final = (
+    ("blocking get", "redis-py get"),
+    ("asyncio get", "redis-py get"),
+    ("async with lock", "acquire and release"),
+    ("blocking with lock", "blocking put"),
+)
+"""Each call, and the one that it is compared with."""
+
+
+def cost_of(call: Callable[[], object], calls: int) -> float:
+    """The CPU seconds of one call. The first call, which may connect, does not count."""
+    call()
+    began = time.process_time()
+    for _ in range(calls):
+        call()
+    return (time.process_time() - began) / calls
+
+
+async def async_cost_of(call: Callable[[], Awaitable[object]], calls: int) -> float:
+    """The same for an async call."""
+    await call()
+    began = time.process_time()
+    for _ in range(calls):
+        await call()
+    return (time.process_time() - began) / calls
+
+
+def blocking_costs(url: str, calls: int) -> dict[str, float]:
+    """One round of the blocking client."""
+    with connect_blocking(url) as client:
+        entries, lock = client.map("entries"), client.lock("lock")
+
+        def block() -> None:
+            with lock:
+                pass
+
+        return {
+            "blocking put": cost_of(lambda: entries.put("key", 1), calls),
+            "blocking with lock": cost_of(block, calls),
+            "blocking get": cost_of(lambda: entries.get("key"), calls),
+        }
+
+
+async def async_costs(url: str, calls: int) -> dict[str, float]:
+    """One round of the async client."""
+    async with connect(url) as client:
+        entries, lock = client.map("entries"), client.lock("lock")
+
+        async def block() -> None:
+            async with lock:
+                pass
+
+        async def acquire_and_release() -> None:
+            grant = await lock.acquire()
+            await grant.release()
+
+        return {
+            "asyncio get": await async_cost_of(lambda: entries.get("key"), calls),
+            "async with lock": await async_cost_of(block, calls),
+            "acquire and release": await async_cost_of(acquire_and_release, calls),
+        }
+
+
+def redis_cost(url: str, calls: int) -> float:
+    """One round of redis-py."""
+    with import_module("redis").from_url(url) as client:
+        client.set("key", 1)
+        return cost_of(lambda: client.get("key"), calls)
+
+
+def table(rounds: Sequence[Mapping[str, float]]) -> str:
+    """The medians. Ratios are taken within each round, since a host's speed drifts."""
+    lines = [f"{'call':<20}{'µs':>6}  {'beside':<20}{'µs':>6}{'ratio':>7}"]
+    for call, other in RATIOS:
+        if other in rounds[0]:
+            cells = [
+                f"{name:<20}{median(costs[name] for costs in rounds) * 1e6:>6.0f}" for name in (call, other)
+            ]
+            lines.append(f"{'  '.join(cells)}{median(costs[call] / costs[other] for costs in rounds):>7.2f}")
+    return "\n".join(lines)
+
+
+def main(words: Sequence[str] | None = None) -> None:
+    """Measures, and prints the table."""
+    program = Program("cost", __doc__)
+    option(program, "--calls", "how many calls of each kind a round has", type=count, default=300)
+    option(program, "--rounds", "how many rounds to measure", type=count, default=15)
+    option(program, "--no-redis", "leave out the comparisons with redis-py", action="store_true")
+    with program.running(words) as given, a_directory() as scratch, ExitStack() as running:
+        redis = None
+        if not given.no_redis:
+            redis = running.enter_context(redis_server(make_directory(scratch, "redis"), "pass --no-redis"))
+        cluster = Cluster(make_directory(scratch, "quorate"), free_node_port(1), 1, 1)
+        running.callback(cluster.stop)
+        cluster.start(*cluster.names)
+        cluster.wait_until_ready(*cluster.names)
+        rounds = []
+        for _ in range(given.rounds):
+            costs = blocking_costs(cluster.url(), given.calls)
+            if redis is not None:
+                costs["redis-py get"] = redis_cost(redis, given.calls)
+            rounds.append(costs | asyncio.run(async_costs(cluster.url(), given.calls)))
+        print(f"Quorate {product()}")
+        print(table(rounds))
+
+
+if __name__ == "__main__":
+    main()
