@@ -2,8 +2,9 @@
 
 - ``client_thread.py``: ``ClientThread``, and what happens to it at Ctrl-C, a fork and the program's exit
 - ``calls.py``, ``order.py``, ``copies.py``: one call, its place among the others, and its arguments
+- ``states.py``: the life of a call; ``taskless.py``: how plain calls run without a task
 - ``blocks.py``: ``async with`` blocks and iterations that tasks of that thread are in for other threads
 - ``remote.py``: what all blocking handles, locks and listings share
-- ``client.py``: ``connect``
+- ``client.py``: ``connect``; ``guards.py``: where it refuses to run
 - ``handles_generated.py``: the blocking classes. ``ops/generators`` writes them from the async ones
 """

@@ -15,6 +15,7 @@ from quorate.primitives.handles.callers import CALLER, GIVE_UP, would_wait
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.calls import CLOSED
 from quorate.router.blocking.client_thread import ClientThread
+from quorate.router.blocking.taskless import Milestone
 from quorate.router.client.deliveries import DELIVERY, Delivery
 
 ITEMS_MAX: Final = 64
@@ -32,12 +33,14 @@ class Block:
         self._thread: Final = thread
         self._manager: Final = manager
         self._leaving = trio.Event()
-        self._over = trio.Event()
+        self._over = Milestone()
         self._raises: type[Exception] | None = None
         """How the task's block ends."""
         self._callbacks: list[Callable[[], object]] = []
         self._is_taken_away = False
         """Whether another client has ended what the block holds."""
+        self._refusal: Exception | None = None
+        """The error of entering the block."""
         self.value: Any = None
         """The value that ``async with`` gave."""
         self.error: Exception | None = None
@@ -45,16 +48,32 @@ class Block:
 
     async def enter(self) -> Self:
         """Enters the block. Raises what that raises."""
-        await self._thread.start_task(self._run)
+        await self._thread.start_task(lambda task_status: self._run(task_status.started))
+        return self._entered()
+
+    async def guard(self) -> Self:
+        """Enters the block of a grant, which does not wait for the cluster. So this cannot be cancelled, and
+        needs no task."""
+        if self._thread.tasks is None:
+            raise ClientClosed(CLOSED)
+        begun = Milestone()
+        self._thread.tasks.start_soon(self._run, begun.set)
+        await begun.wait(self._thread.stepper, shield=True)
+        return self._entered()
+
+    def _entered(self) -> Self:
+        if self._refusal is not None:
+            raise self._refusal
         return self
 
-    async def _run(self, *, task_status: trio.TaskStatus[None]) -> None:
+    async def _run(self, begun: Callable[[], object]) -> None:
+        """Calls ``begun`` when the block is entered, or entering it has failed."""
         DELIVERY.set(None)  # What the block holds is the task's own.
         has_entered = False
         try:
             async with self._manager as self.value:
                 has_entered = True
-                task_status.started()
+                begun()
                 try:
                     await self._leaving.wait()
                 except trio.Cancelled:
@@ -66,9 +85,11 @@ class Block:
         except (_Failed, Interrupted):
             pass
         except Exception as error:
-            if not has_entered:
-                raise
-            self.error = error  # For the thread whose block it is.
+            if has_entered:
+                self.error = error  # For the thread whose block it is.
+            else:
+                self._refusal = error
+                begun()
         finally:
             self._over.set()
             self._tell()
@@ -109,7 +130,7 @@ class Block:
         """Leaves the block and waits for its end. Raises the error with which it ended, unless the block of
         the other thread ``raised`` one: that goes first."""
         self.leave_soon(raised)
-        await self._over.wait()
+        await self._over.wait(self._thread.stepper)
         if self.error is not None and raised is None:
             raise self.error
 

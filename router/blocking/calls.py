@@ -17,7 +17,19 @@ from quorate.primitives.errors import ClientClosed, QuorateError
 from quorate.primitives.handles.callers import CALLER, GIVE_UP
 from quorate.primitives.handles.handle import Handle, together
 from quorate.primitives.handles.holding import RELEASE_SECONDS, Held
-from quorate.router.blocking.order import ALONE, WRITE, Order, Turn
+from quorate.router.blocking.order import ALONE, WRITE, Turn
+from quorate.router.blocking.states import (
+    ABANDON,
+    BEGIN_WITHDRAWAL,
+    END,
+    END_WITHDRAWAL,
+    NEW,
+    OFFERED,
+    TAKE,
+    TAKEN,
+    Fate,
+    Work,
+)
 from quorate.router.client.deliveries import DELIVERY, Delivery
 
 CLOSED: Final = "the client is closed"
@@ -43,38 +55,28 @@ def check_timeout(timeout: float | None) -> float | None:
 
 
 class Call:
-    """A call that a thread or a ``Future`` waits for.
-
-    Its outcome belongs to the client until the caller sets ``is_taken``, or until either side sets
-    ``is_given_up``. Both look and set in one step: Python changes threads and runs signal handlers only where
-    a function is called or a loop begins again.
-    """
+    """A call that a thread or a ``Future`` waits for. ``states.py`` describes its life."""
 
     __slots__ = (
         "_arguments",
-        "_caller",
-        "_context",
-        "_is_claimed",
-        "_is_withdrawn",
         "_method",
         "_options",
-        "_waiting",
         "_what",
+        "caller",
+        "context",
         "delivery",
-        "enter_span",
         "error",
+        "fate",
         "finished",
         "future",
-        "has_begun",
-        "is_given_up",
-        "is_over",
-        "is_taken",
-        "is_withdrawing",
+        "is_plain",
         "made",
         "result",
         "scope",
         "timeout",
         "turn",
+        "waiting",
+        "work",
         "would_wait",
     )
 
@@ -88,15 +90,20 @@ class Call:
         made: Callable[[Any], Any] | None = None,
         timeout: float | None = None,
         turn: Turn | None = None,
+        is_plain: bool = False,
     ) -> None:
         """``what`` is the method to name in messages, if it is not ``method``. ``made`` turns the result into
-        what the caller gets. With a ``turn``, the call keeps its place among those of its thread."""
+        what the caller gets. With a ``turn``, the call keeps its place among those of its thread. A plain
+        call needs no task: see ``taskless.py``."""
+        self.work: Work = NEW
+        self.fate: Fate = OFFERED
+        self.is_plain: Final = is_plain
         self.turn = turn
         self.would_wait = False
         """Whether a call with ``timeout=0`` has ended because it would wait for other clients."""
-        self._caller: Final = threading.current_thread()
-        self._context: Final = copy_context()
-        """For the program's own code that the call runs, such as the validators of its values."""
+        self.caller: Final = threading.current_thread()
+        self.context: Final = copy_context()
+        """For the program's own code that the call runs, such as validators. It has the caller's span."""
         self._method: Final = method
         self._what: Final = what or method
         self._arguments: Final = arguments
@@ -107,25 +114,12 @@ class Call:
         self.result: Any = None
         self.error: BaseException | None = None
         self.delivery: Final = Delivery()
-        self.has_begun = False
-        self.is_over = False
-        self.is_taken = False
-        """Whether the caller has the outcome."""
-        self.is_given_up = False
-        """Whether the caller will not take the outcome."""
-        self.is_withdrawing = False
-        """Whether the call is being withdrawn, or was."""
-        self._is_withdrawn = False
-        """Whether the call has left nothing behind."""
         self.finished: Final = threading.Lock()
         """Released when the call is over."""
         self.finished.acquire()
-        self._waiting: threading.Lock | None = None
+        self.waiting: threading.Lock | None = None
         """Locked while the caller that has given up waits for the withdrawal."""
         self.future: Future[Any] | None = None
-        self._is_claimed: bool | None = None
-        self.enter_span: Callable[[], object] | None = None
-        """Makes the caller's span the current one, if the program traces its calls."""
 
     def __str__(self) -> str:
         name, owner = getattr(self._what, "__name__", "the call"), getattr(self._what, "__self__", None)
@@ -145,27 +139,25 @@ class Call:
         self.would_wait = True
         self.scope.cancel()
 
-    async def run(self, order: Order) -> None:
-        """Executes the call, on the client's thread."""
-        for variable, value in self._context.items():
-            variable.set(value)
-        CALLER.set(self._caller)
+    async def steps(self) -> Any:
+        """Awaits the method for the caller, on the client's thread."""
+        CALLER.set(self.caller)
         GIVE_UP.set(self._give_up if self.timeout == 0 else None)
         DELIVERY.set(self.delivery)
-        if self.enter_span is not None:
-            self.enter_span()
+        return await self._method(*self._arguments, **self._options)
+
+    async def run(self, steps: Callable[[], Awaitable[Any]]) -> None:
+        """Executes the call, or the rest of it, in the present task."""
+        for variable, value in self.context.items():
+            variable.set(value)
         try:
             with self.scope:
-                if self.turn is None:
-                    self.result = await self._method(*self._arguments, **self._options)
-                else:
-                    call = partial(self._method, *self._arguments, **self._options)
-                    self.result = await order.run(self._caller, self.turn, call)
+                self.result = await steps()
         except trio.Cancelled:  # The client has ended.
             self.error = ClientClosed(CLOSED)
         except BaseException as error:
             self.error = error
-        self.is_over = True
+        self.work = END[self.work]
 
     def is_finished(self, seconds: float) -> bool:
         """Waits until the call is over. Returns False after ``seconds``."""
@@ -181,20 +173,21 @@ class Call:
 
     def claim(self) -> bool:
         """Keeps the call's ``Future`` from being cancelled from now on. Returns False if it was cancelled."""
-        if self._is_claimed is None:
-            self._is_claimed = self.future is None or self.future.set_running_or_notify_cancel()
-        return self._is_claimed
+        if self.fate == OFFERED:
+            is_wanted = self.future is None or self.future.set_running_or_notify_cancel()
+            self.fate = (TAKE if is_wanted else ABANDON)[self.fate]
+        return self.fate == TAKEN
 
     def take(self) -> bool:
         """Hands the outcome to the caller. Returns False if the client was closed before."""
-        self.is_taken = not self.is_given_up
-        return self.is_taken
+        self.fate = TAKE[self.fate]
+        return self.fate == TAKEN
 
     async def withdraw(self) -> None:
         """Releases what the call was granted, because the caller has given up."""
-        if self.is_withdrawing:
+        if self.work not in BEGIN_WITHDRAWAL:  # Another task was quicker.
             return
-        self.is_withdrawing = True
+        self.work = BEGIN_WITHDRAWAL[self.work]
         try:
             results = self.result if isinstance(self.result, list) else [self.result]
             if results and isinstance(results[0], Releasable):
@@ -208,16 +201,10 @@ class Call:
 
     def withdrawn(self) -> None:
         """The call has left nothing behind."""
-        self._is_withdrawn = True
-        waiting, self._waiting = self._waiting, None
+        self.work = END_WITHDRAWAL[self.work]
+        waiting, self.waiting = self.waiting, None
         if waiting is not None:
             waiting.release()
-
-    def when_withdrawn(self, waiting: threading.Lock) -> None:
-        """Unlocks ``waiting`` when the call has left nothing behind."""
-        self._waiting = waiting
-        if self._is_withdrawn:
-            self.withdrawn()
 
 
 async def _release(granted: Releasable) -> None:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import os
 from functools import partial
-from importlib import import_module
-from typing import Any
 
 from quorate.primitives.errors import ClusterMismatch
 from quorate.router.addresses import VARIABLE, parse_url
 from quorate.router.blocking.client_thread import Attach, Sessions
+from quorate.router.blocking.guards import check_uwsgi
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.client.client import connect as connect_async
 from quorate.router.tls.certificates import Tls
@@ -77,7 +76,7 @@ def connect(
 def client_of(attach: Attach, namespace: str = "") -> Client:
     """Returns a client whose sessions begin with ``attach``. That is called once in each process that uses
     the client. Raises RuntimeError if the client's thread would stand still."""
-    _check_uwsgi()
+    check_uwsgi()
     return Client(Sessions(attach, namespace))
 
 
@@ -96,23 +95,3 @@ def mismatch_of(client: Client) -> ClusterMismatch | None:
     """The error of a client whose addresses another cluster has taken, or None. It does not connect."""
     running = client._sessions.thread._client
     return None if running is None else running.driver.core.node_requests.mismatch
-
-
-def _check_uwsgi() -> None:
-    """Raises RuntimeError inside a uWSGI server that lets no other thread run between requests."""
-    try:
-        uwsgi: Any = import_module("uwsgi")  # There is such a module only inside uWSGI.
-    except ImportError:
-        return
-    if not any(_is_on(uwsgi.opt, name) for name in ("enable-threads", "threads")):
-        raise RuntimeError(
-            "uWSGI lets Python's threads run only during requests, so the blocking client would lose its"
-            " session and its locks in between: start uWSGI with --enable-threads"
-        )
-
-
-def _is_on(options: dict[Any, Any], name: str) -> bool:
-    """Whether a server has an option. Its names and values may be bytes."""
-    value = options.get(name, options.get(name.encode(), False))
-    text = str(value.decode() if isinstance(value, bytes) else value)
-    return text.lower() not in ("", "0", "false", "no", "off", "none")

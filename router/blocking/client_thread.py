@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import _thread
 import os
-import select
-import socket
 import sys
 import threading
 import time
@@ -13,27 +10,51 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import Context
 from copy import copy
 from datetime import UTC, datetime
 from functools import partial
 from importlib import import_module
 from types import TracebackType
-from typing import Any, Final
+from typing import Any, Final, cast
 from weakref import WeakSet
 
+import anyio
 import trio
 
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, QuorateError, SessionLost, Unavailable
 from quorate.primitives.runtime.exiting import after_exit_handlers
 from quorate.primitives.wire.codec import encode_given
 from quorate.router.blocking.calls import CLOSED, Call
+from quorate.router.blocking.guards import check_threads
 from quorate.router.blocking.order import Order
-from quorate.router.blocking.waits import CHECK_SECONDS, Flag, SteadyClock, holds_up, reached, steady_seconds
+from quorate.router.blocking.states import (
+    ABANDON,
+    BEGIN,
+    END,
+    GIVEN_UP,
+    OFFERED,
+    OVER,
+    RUNNING,
+    TAKEN,
+    WITHDRAWING,
+)
+from quorate.router.blocking.taskless import Stepper
+from quorate.router.blocking.waits import (
+    CHECK_SECONDS,
+    Flag,
+    SteadyClock,
+    Wakeups,
+    holds_up,
+    reached,
+    steady_seconds,
+)
 from quorate.router.client.client import Client
 from quorate.router.client.driver import leave_to_parent
 from quorate.router.client.openers import Openers
 from quorate.router.client.outages import this_thread, warn
 from quorate.router.client.together import Together
+from quorate.router.client.trio_driver import TrioDriver
 from quorate.router.session.node_requests import unreachable
 
 FINISH_SECONDS: Final = 1.0
@@ -139,10 +160,13 @@ class ClientThread:
         self._is_abandoned = False
         self._unfinished = 0
         """The number of submitted writes that closing has ended."""
+        self._wakeups: Final = Wakeups()
         self._order: Final = Order()
         self._unstarted: Final[deque[Call]] = deque()
         self._running: Final[set[Call]] = set()
-        """The calls that have a task."""
+        """The calls that have begun, and are not handed over yet."""
+        self.stepper: Stepper
+        self._is_sweeping = False
         self._untaken: list[Call] = []
         """Calls that are over, with grants that their threads may not have yet."""
         self.feeds: Final[set[Any]] = set()
@@ -174,7 +198,7 @@ class ClientThread:
         if self.is_closed:
             raise self._closed()
         if not self._first:
-            _check_threads()
+            check_threads()
             thread = threading.Thread(target=self._run, name="quorate client", daemon=True)
             thread.start()
         self._started.wait()
@@ -187,7 +211,8 @@ class ClientThread:
         this_thread.is_waited_for = True
         try:
             _end_with_worker_process()
-            trio.run(self._main, clock=SteadyClock())
+            # A thread may inherit the context of the first caller, whose span later calls must not join.
+            Context().run(lambda: trio.run(self._main, clock=SteadyClock(), instruments=[self._wakeups]))
         except BaseException as error:
             while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
                 error = error.exceptions[0]
@@ -207,6 +232,12 @@ class ClientThread:
             try:
                 async with self._attach() as client:
                     self.tasks = self._nursery = tasks
+                    self.stepper = Stepper(
+                        cast(TrioDriver, client.driver),
+                        post=self.post,
+                        adopt=partial(tasks.start_soon, self._complete),
+                        ended=self._hand_over,
+                    )
                     self._token = trio.lowlevel.current_trio_token()
                     self._stopping = trio.Event()
                     self._client = client
@@ -228,9 +259,9 @@ class ClientThread:
         """Counts the writes that closing ends, for the log: the program may never check their futures."""
         writes = [call for call in self._running if call.is_submitted_write and self._failure is None]
         with trio.move_on_after(FINISH_SECONDS):
-            while writes := [call for call in writes if not call.is_over and call.is_wanted()]:  # noqa: ASYNC110
+            while writes := [call for call in writes if call.work == RUNNING and call.is_wanted()]:  # noqa: ASYNC110
                 await trio.sleep(_LOOK_SECONDS)
-        self._unfinished = sum(not call.is_over for call in writes)
+        self._unfinished = sum(call.work == RUNNING for call in writes)
 
     def _report_unfinished(self) -> None:
         left, self._unfinished = self._unfinished, 0
@@ -344,7 +375,7 @@ class ClientThread:
         try:
             self._submit(call)
             if not reached(is_finished, call.limit):
-                self.post(call.scope.cancel)
+                self.post(self.stepper.cancel, call)
                 if not reached(call.is_finished, BUSY_SECONDS):
                     raise TimeoutError(f"{call} took too long: the client's thread is busy")
             error = self._error(call)
@@ -357,8 +388,8 @@ class ClientThread:
                 raise error
             return outcome
         except BaseException:
-            if not call.is_taken:
-                call.is_given_up = True
+            call.fate = ABANDON[call.fate]
+            if call.fate == GIVEN_UP:
                 self._withdraw(call)
             raise
 
@@ -382,9 +413,6 @@ class ClientThread:
         return future
 
     def _submit(self, call: Call) -> None:
-        spans: Any = sys.modules.get("quorate.router.client.call_spans")  # Loaded only if a client traces.
-        if spans is not None:
-            call.enter_span = spans.caller_context()
         if self._is_abandoned:
             raise self.elsewhere()
         if self._client is None:
@@ -395,42 +423,58 @@ class ClientThread:
             raise self._closed()
 
     def _begin(self, call: Call) -> None:
-        call.has_begun = True
+        call.work = BEGIN[call.work]
         if self._untaken:
             self._sweep()
         if self.tasks is None:
-            call.error, call.is_over = self._closed(), True
+            call.error, call.work = self._closed(), END[call.work]
             self._finish(call)
-        else:
-            self._running.add(call)
+            return
+        self._running.add(call)
+        if self._needs_task(call):
             self._unstarted.append(call)
             self.tasks.start_soon(self._execute)
+        else:
+            call.turn = None
+            self.stepper.start(call)
+
+    def _needs_task(self, call: Call) -> bool:
+        """Whether a call uses trio, cancels itself, or may have to wait for other calls of its thread."""
+        if not call.is_plain or call.future is not None or call.timeout == 0 or self._unstarted:
+            return True
+        return call.turn is not None and not self._order.is_clear(call.caller, call.turn)
 
     async def _execute(self) -> None:
         """Executes the oldest call that has not started. trio starts tasks in any order."""
         call, order = self._unstarted.popleft(), self._order
-        if call.future is None and order.is_empty:  # Its thread has no other call, and starts none meanwhile.
+        if call.turn is not None and (call.future is not None or not order.is_clear(call.caller, call.turn)):
+            await self._complete(call, partial(order.run, call.caller, call.turn, call.steps))
+        else:  # It has no call to wait for, and none has to wait for it.
             call.turn = None
-        number = next(order.numbers)
-        await call.run(order)
-        if self._failure is not None and isinstance(call.error, _BY_THE_END):
-            call.error = self._closed()
+            await self._complete(call, call.steps)
+
+    async def _complete(self, call: Call, steps: Callable[[], Awaitable[Any]]) -> None:
+        number = next(self._order.numbers)
+        await call.run(steps)
         if call.scope.cancelled_caught:
             await call.delivery.withdraw()
         if call.turn is None:
             self._hand_over(call)
         else:
-            await order.hand_over(number, partial(self._hand_over, call))
+            await self._order.hand_over(number, partial(self._hand_over, call))
 
     def _hand_over(self, call: Call) -> None:
         self._running.discard(call)
-        if call.is_given_up or not self._finish(call):
+        if self._failure is not None and isinstance(call.error, _BY_THE_END):
+            call.error = self._closed()
+        if call.fate == GIVEN_UP or not self._finish(call):
             self._nursery.start_soon(call.withdraw)
         elif call.future is not None:
             call.delivery.acknowledge()
         elif not call.delivery.is_empty:
             self._untaken.append(call)
-            if len(self._untaken) == 1 and self.tasks is not None:
+            if not self._is_sweeping and self.tasks is not None:
+                self._is_sweeping = True
                 self.tasks.start_soon(self._sweep_on)
 
     def _finish(self, call: Call) -> bool:
@@ -440,7 +484,7 @@ class ClientThread:
         if self._is_exiting:
             return False
         if future is None:
-            call.finished.release()
+            self._wakeups.due.append(call.finished)
             return True
         if not call.claim():
             return False
@@ -462,9 +506,10 @@ class ClientThread:
         up."""
         calls, self._untaken = self._untaken, []
         for call in calls:
-            if call.is_taken:
+            fate = call.fate  # Its thread may change it at any moment.
+            if fate == TAKEN:
                 call.delivery.acknowledge()
-            elif not call.is_given_up:
+            elif fate == OFFERED:
                 self._untaken.append(call)
             elif self.tasks is not None:
                 self.tasks.start_soon(call.withdraw)
@@ -473,6 +518,7 @@ class ClientThread:
         while self._untaken:
             await trio.sleep(SWEEP_SECONDS)
             self._sweep()
+        self._is_sweeping = False
 
     async def _withdraw_untaken(self) -> None:
         """Withdraws the calls whose grants no thread has taken yet, because the session ends."""
@@ -482,8 +528,8 @@ class ClientThread:
             for feed in self.feeds:
                 nursery.start_soon(feed.withdraw)
             for call in calls:
-                call.is_given_up = not call.is_taken
-                if call.is_given_up:
+                call.fate = ABANDON[call.fate]
+                if call.fate == GIVEN_UP:
                     nursery.start_soon(call.withdraw)
                 else:
                     call.delivery.acknowledge()
@@ -496,12 +542,12 @@ class ClientThread:
             waiting.acquire(timeout=BUSY_SECONDS)
 
     def _begin_withdrawal(self, call: Call, waiting: threading.Lock) -> None:
-        call.when_withdrawn(waiting)
-        if call.has_begun and not call.is_over:
-            call.scope.cancel()
-        elif call.is_over and self.tasks is not None:
+        call.waiting = waiting
+        if call.work == RUNNING:
+            self.stepper.cancel(call)
+        elif call.work == OVER and self.tasks is not None:
             self.tasks.start_soon(call.withdraw)
-        elif not call.is_withdrawing:  # It never began, or its session has ended.
+        elif call.work != WITHDRAWING:
             call.withdrawn()
 
     def elsewhere(self) -> RuntimeError:
@@ -542,9 +588,10 @@ class ClientThread:
 def _shortened(error: BaseException) -> TracebackType | None:
     """The error's traceback without the steps of the client's thread. Errors that tell the caller something
     about the cluster need none."""
-    if isinstance(error, QuorateError) or error.__traceback__ is None:
-        return None
-    return error.__traceback__.tb_next
+    trace = None if isinstance(error, QuorateError) else error.__traceback__
+    for _ in range(2):  # `Call.steps`, and the function that runs it.
+        trace = None if trace is None else trace.tb_next
+    return trace
 
 
 # --- The ends of processes, and forks -----------------------------------------------------------------
@@ -563,18 +610,6 @@ def _stop_all() -> None:
     with suppress(KeyboardInterrupt):  # The user does not want to wait.
         for thread in threads:
             thread.join(deadline - steady_seconds())
-
-
-def _check_threads() -> None:
-    """Raises RuntimeError if gevent or eventlet has replaced what the client's thread needs."""
-    needed = {"threads": _thread.start_new_thread, "sockets": socket.socket, "select": select.select}
-    for what, thing in needed.items():
-        maker = str(getattr(thing, "__module__", "")).partition(".")[0]
-        if maker in ("gevent", "eventlet") or (what == "threads" and maker != "_thread"):
-            raise RuntimeError(
-                f"{maker} has replaced Python's {what}, which the blocking client needs: use workers with"
-                " real threads and without monkey patching, such as those of gunicorn --worker-class gthread"
-            )
 
 
 def _stop_in_worker(**_: object) -> None:
@@ -672,14 +707,9 @@ def _after_fork() -> None:
 def _load_for_threads() -> None:
     """Imports what the client's thread would import later. A process that is forked in the middle of an
     import has half a module, and a lock that no thread releases."""
-    for name in (
-        "anyio._backends._trio",
-        "encodings.idna",
-        "quorate.primitives.handles.transaction",
-        "quorate.router.client.trio_driver",
-    ):
-        with suppress(ModuleNotFoundError):  # anyio may rename its module.
-            import_module(name)
+    anyio.get_available_backends()
+    import_module("encodings.idna")
+    import_module("quorate.primitives.handles.transaction")
     encode_given(datetime.now(UTC))  # cbor2 then imports the modules of all classes that it knows.
 
 

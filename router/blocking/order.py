@@ -109,10 +109,9 @@ class Order:
         """A heap of finished calls, each with what hands its outcome over, once that may happen."""
         self.numbers: Final = count()
 
-    @property
-    def is_empty(self) -> bool:
-        """Whether no call has a turn."""
-        return not self._lanes and not self._over
+    def is_clear(self, caller: object, turn: Turn) -> bool:
+        """Whether all earlier calls of ``caller`` in that place have been handed over."""
+        return (caller, turn.place) not in self._lanes and not self._over
 
     async def run(self, caller: object, turn: Turn, call: Callable[[], Any]) -> Any:
         """Awaits ``call`` once the earlier calls of ``caller`` let it."""

@@ -33,6 +33,7 @@ from quorate.router.blocking.calls import Call, check_timeout
 from quorate.router.blocking.client_thread import ClientThread, Opening, Sessions
 from quorate.router.blocking.copies import as_it_is_now
 from quorate.router.blocking.order import ALONE, READ, turn_of
+from quorate.router.blocking.taskless import is_plain
 from quorate.router.blocking.waits import steady_seconds
 
 P = ParamSpec("P")
@@ -87,7 +88,8 @@ class Remote:
     def _call(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method."""
         method = getattr(self._find(), name)
-        call = Call(method, arguments, options, timeout=timeout, turn=turn_of(method, options=options))
+        turn, plain = turn_of(method, options=options), is_plain(self._inner, name)
+        call = Call(method, arguments, options, timeout=timeout, turn=turn, is_plain=plain)
         return self._thread.submit(call) if self._is_submitting else self._thread.wait(call)
 
     def _perform(self, name: str, /, *arguments: Any, **options: Any) -> Any:
@@ -102,7 +104,8 @@ class Remote:
     def _obtain(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method whose result has a blocking class."""
         method = getattr(self._find(), name)
-        call = Call(method, arguments, options, made=self._adopt, timeout=timeout, turn=turn_of(method))
+        turn, plain = turn_of(method), is_plain(self._inner, name)
+        call = Call(method, arguments, options, made=self._adopt, timeout=timeout, turn=turn, is_plain=plain)
         return self._run(call)
 
     def _adopt(self, inner: Any) -> Any:
@@ -252,7 +255,7 @@ class _Managing(Remote):
             return
         elif self._sessions.thread is thread:
             try:
-                thread.wait(Call(block.leave, (raised,)))
+                thread.wait(Call(block.leave, (raised,), is_plain=True))
             except BaseException:
                 thread.post(block.leave_soon, raised)  # A handler may have raised before the call.
                 raise
@@ -343,8 +346,7 @@ class Held(_Managing):
         """Starts a task on the client's thread that guards the grant, unless there is one."""
         if self._block is None:
             self._block = Block(self._thread, self._inner)
-            with trio.CancelScope(shield=True):  # It does not wait for the cluster.
-                await self._block.enter()
+            await self._block.guard()
         return self._block
 
     async def _abandon(self) -> None:
@@ -358,7 +360,7 @@ class Held(_Managing):
             self._watch(self, sys._getframe(1))
             self._find()
             self._was_entered = True
-            self._thread.wait(Call(self._guard))
+            self._thread.wait(Call(self._guard, is_plain=True))
         except BaseException:
             self._abandon_soon()
             raise
@@ -408,11 +410,7 @@ class Acquirer(Remote, Generic[H]):
         lock = self._find()
 
         async def enter() -> Block:
-            held = await lock.acquire()
-            block = Block(self._thread, held)
-            with trio.CancelScope(shield=True):  # It does not wait for the cluster.
-                await block.enter()
-            return block
+            return await Block(self._thread, await lock.acquire()).guard()
 
         frame = sys._getframe(1)
         entry: Entry[H] = Entry(frame, threading.current_thread())
@@ -425,7 +423,8 @@ class Acquirer(Remote, Generic[H]):
             return grant
 
         try:
-            found: H = self._thread.wait(Call(enter, what=lock.acquire, made=entered))
+            call = Call(enter, what=lock.acquire, made=entered, is_plain=is_plain(lock, "acquire"))
+            found: H = self._thread.wait(call)
             return found
         except BaseException:
             self._blocks.discard(entry)  # Otherwise an outer block would leave this one instead of its own.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -44,6 +45,22 @@ class SteadyClock(trio.abc.Clock):
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
         return deadline - steady_seconds()
+
+
+class Wakeups(trio.abc.Instrument):
+    """Wakes callers at the end of a pass of trio's loop, when the client's thread gives up the GIL. A caller
+    that woke earlier would sleep again until it gets the GIL."""
+
+    def __init__(self) -> None:
+        self.due: Final[deque[threading.Lock]] = deque()
+        """The locks that callers wait for."""
+
+    def before_io_wait(self, timeout: float) -> None:
+        while self.due:
+            self.due.popleft().release()
+
+    def after_run(self) -> None:
+        self.before_io_wait(0)
 
 
 class Flag:

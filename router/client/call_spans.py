@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Awaitable, Callable
-from functools import partial
+from collections.abc import Awaitable
 from typing import Any, Final, TypeVar
 
-from opentelemetry import context as contexts
 from opentelemetry import trace
 from opentelemetry.trace import Span, SpanKind, StatusCode, TraceFlags
 
@@ -19,13 +17,6 @@ from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call, CallKind
 
 A = TypeVar("A", Answer, Answer | None)
-
-
-def caller_context() -> Callable[[], object] | None:
-    """A call that makes the present span the current one in another thread's task; None without a span."""
-    if not trace.get_current_span().get_span_context().is_valid:
-        return None
-    return partial(contexts.attach, contexts.get_current())
 
 
 class CallSpan:

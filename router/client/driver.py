@@ -132,8 +132,8 @@ class ClientDriver(ABC):
         self.feeds: set[StateFeed] = set()
         self.guards: Final[Guards] = {}
         self.soon: Soon | None = None
-        """Given if the client is served in its own process, by a task that can also do the pump's work. Only
-        the driver for trio uses it."""
+        """Given if the present task can also do the pump's work, as in a node that serves its own client.
+        Only the driver for trio uses it."""
         self.keeps_session = False
         """Whether closing leaves the session to expire, since another process may still rely on it."""
         self._links: dict[int, Link] = {}
@@ -299,6 +299,11 @@ class ClientDriver(ABC):
         if self._closed is not None:
             raise ClientClosed(self._closed)
         self._watchers.add(watcher)
+
+    @property
+    def has_watchers(self) -> bool:
+        """Whether a watch is open."""
+        return bool(self._watchers)
 
     def remove_watcher(self, watcher: Watcher) -> None:
         self._watchers.discard(watcher)

@@ -119,6 +119,8 @@ class TrioDriver(ClientDriver):
         self._has_groups = False
         """Whether the session had groups when that was decided."""
         self._thread: Final = get_ident()
+        self.taskless: Callable[[Call], Awaitable[Answer | None]] | None = None
+        """Replaces :meth:`outcome` while the blocking client steps a coroutine that has no task."""
 
     # --- Calls ----------------------------------------------------------------------------------------
 
@@ -133,6 +135,8 @@ class TrioDriver(ClientDriver):
     async def outcome(self, call: Call) -> Answer | None:
         """Cancels the call at once if the task is cancelled. Otherwise a lock could be granted before the
         task runs again, and nothing would release it."""
+        if self.taskless is not None:
+            return await self.taskless(call)
         self._unsent += 1
         if self._unsent >= QUERIES_A_PART:
             self._send_part()

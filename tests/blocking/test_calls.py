@@ -89,14 +89,19 @@ async def test_async_with_names_the_async_client() -> None:
             pass
 
 
-def test_replaced_threads_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    def start_new_thread() -> None:
-        """What gevent puts in its place."""
+def test_threads_that_run_in_their_starters_thread_are_refused(client: Client) -> None:
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(RuntimeError, match="Python's threads"):
+        patch.setattr(threading.Thread, "start", threading.Thread.run)
+        patch.setattr(threading.Thread, "join", lambda _: None)
+        client.counter("green").get()
 
-    start_new_thread.__module__ = "gevent.thread"
-    monkeypatch.setattr(_thread, "start_new_thread", start_new_thread)
-    with pytest.raises(RuntimeError, match="gevent has replaced Python's threads"):
-        quorate.blocking.connect("quorate://127.0.0.1:1").counter("n").get()
+
+def test_threads_that_a_debugger_wraps_are_accepted(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    start = _thread.start_new_thread
+    monkeypatch.setattr(
+        _thread, "start_new_thread", lambda function, given: start(lambda: function(*given), ())
+    )
+    assert client.counter("debugged").get() == 0
 
 
 def test_a_call_that_takes_too_long_says_what_it_waited_for(client: Client) -> None:

@@ -9,7 +9,7 @@ from contextlib import nullcontext
 from contextvars import Context, ContextVar
 from dataclasses import dataclass
 from queue import SimpleQueue
-from threading import Event
+from threading import Event, Thread
 from types import SimpleNamespace
 
 import pytest
@@ -247,6 +247,15 @@ def test_validators_see_the_context_variables_of_their_caller(client):
         assert list(orders.elements()) == [orders.take()] == [Order("a")]
 
     Context().run(use)
+
+
+def test_later_calls_do_not_see_the_context_that_the_clients_thread_has_inherited(client, monkeypatch):
+    run, seen = Thread.run, SimpleQueue()
+    monkeypatch.setattr(Thread, "run", lambda thread: (TENANT.set("first"), run(thread)))
+    entries = client.map("of no tenant")
+    entries.put("k", 1)
+    client.submit(entries.keys().each, lambda _: seen.put(TENANT.get(None)))
+    assert seen.get(timeout=GUARD_S) is None
 
 
 def test_a_timeout_ends_and_the_client_lives_whatever_a_callback_does(client, monkeypatch, caplog):

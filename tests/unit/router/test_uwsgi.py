@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -13,16 +12,15 @@ import quorate.blocking
 URL = "quorate://127.0.0.1:1"
 
 
-@pytest.mark.parametrize("options", [{}, {"master": True}, {"enable-threads": b"false"}, {b"threads": b"0"}])
-def test_a_uwsgi_server_needs_threads(monkeypatch: pytest.MonkeyPatch, options: dict[Any, Any]) -> None:
-    monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(opt=options))
+def test_a_uwsgi_server_needs_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(has_threads=0))
     with pytest.raises(RuntimeError, match="start uWSGI with --enable-threads"):
         quorate.blocking.connect(URL)
 
 
-@pytest.mark.parametrize("options", [{"enable-threads": True}, {b"enable-threads": b"1"}, {"threads": b"2"}])
-def test_a_uwsgi_server_with_threads_is_accepted(
-    monkeypatch: pytest.MonkeyPatch, options: dict[Any, Any]
+@pytest.mark.parametrize("module", [SimpleNamespace(has_threads=1, opt={}), SimpleNamespace()])
+def test_a_server_with_threads_and_another_module_of_that_name_are_accepted(
+    monkeypatch: pytest.MonkeyPatch, module: SimpleNamespace
 ) -> None:
-    monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(opt=options))
+    monkeypatch.setitem(sys.modules, "uwsgi", module)
     quorate.blocking.connect(URL).close()

@@ -1,0 +1,56 @@
+"""Refuses processes in which the client's thread would not run. Debuggers and tracers only wrap the start of
+threads, and pass."""
+
+from __future__ import annotations
+
+import _thread
+import select
+import socket
+import threading
+from importlib import import_module
+from typing import Any
+
+
+def check_threads() -> None:
+    """Raises RuntimeError if threads are green, or if waits for sockets switch between green threads."""
+    if not _are_threads_real():
+        raise _replaced("threads", _thread.start_new_thread)
+    # With `patch_all(thread=False)`, greenlets share one real thread, and a call would stop them all.
+    for what, thing in (("sockets", socket.socket), ("select", select.select)):
+        if _maker(thing) in ("gevent", "eventlet"):
+            raise _replaced(what, thing)
+
+
+def _are_threads_real() -> bool:
+    """Whether the operating system sees a new thread as one of its own."""
+    seen: list[int] = []
+    probe = threading.Thread(target=lambda: seen.append(threading.get_native_id()), name="quorate probe")
+    probe.start()
+    probe.join()
+    return threading.get_native_id() not in seen
+
+
+def _maker(thing: object) -> str:
+    package = str(getattr(thing, "__module__", "_thread")).partition(".")[0]
+    return "a library" if package == "_thread" else package
+
+
+def _replaced(what: str, thing: object) -> RuntimeError:
+    return RuntimeError(
+        f"{_maker(thing)} has replaced Python's {what}, which the blocking client needs: use workers with"
+        " real threads and without monkey patching, such as those of gunicorn --worker-class gthread"
+    )
+
+
+def check_uwsgi() -> None:
+    """Raises RuntimeError inside a uWSGI server that lets no other thread run between requests. A probe would
+    not notice that: threads do run during a request."""
+    try:
+        uwsgi: Any = import_module("uwsgi")  # There is such a module only inside uWSGI.
+    except ImportError:
+        return
+    if not getattr(uwsgi, "has_threads", True):  # A program may have its own uwsgi.py.
+        raise RuntimeError(
+            "uWSGI lets Python's threads run only during requests, so the blocking client would lose its"
+            " session and its locks in between: start uWSGI with --enable-threads"
+        )

@@ -1,0 +1,181 @@
+"""Runs plain calls on the client's thread without a task.
+
+A task with its cancel scope and three more passes of trio's loop costs more than the request itself. But a
+*plain* method waits only for answers of the cluster, or for a :class:`Milestone`, and uses nothing else of
+trio. So callbacks can step its coroutine: one pass sends the request, and another hands the answer over.
+
+A call that needs trio after all moves into a task, and goes on there. A cancelled call does, so it gets
+trio's own ``Cancelled`` and cleans up like every other call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from functools import partial
+from types import coroutine
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.records import Answer
+from quorate.router.blocking.calls import Call
+from quorate.router.blocking.states import END
+from quorate.router.client.trio_driver import TrioDriver
+from quorate.router.session.calls import Call as Request
+
+_METHODS: Final = {
+    "Counter": "add decrement get increment set",
+    "KeyLock": "acquire try_acquire",
+    "Lock": "acquire try_acquire",
+    "Log": "append get",
+    "Map": "contains entry get increment put put_if_absent remove replace",
+    "Queue": "offer",
+    "Value": "entry get replace set",
+}
+PLAIN: Final = frozenset((kind, name) for kind, names in _METHODS.items() for name in names.split())
+"""The plain methods, each with its class. A task is always correct, so only frequent ones are listed."""
+
+Steps = Coroutine[Any, Any, Any]
+
+
+def is_plain(owner: object, name: str) -> bool:
+    """Whether a method of an async handle can run without a task."""
+    return (type(owner).__name__, name) in PLAIN
+
+
+@coroutine
+def _pause() -> Generator[None, None, None]:
+    yield
+
+
+@coroutine
+def _rest_of(steps: Steps) -> Generator[Any, Any, Any]:
+    """``await`` refuses a coroutine that is paused."""
+    return (yield from steps.__await__())
+
+
+class Stepper:
+    """The calls of a client that have no task. It belongs to the client's thread."""
+
+    def __init__(
+        self,
+        driver: TrioDriver,
+        *,
+        post: Callable[[Callable[[], object]], object],
+        adopt: Callable[[Call, Callable[[], Awaitable[Any]]], object],
+        ended: Callable[[Call], object],
+    ) -> None:
+        """``post`` calls a function in a later pass. ``adopt`` starts a task for the rest of a call.
+        ``ended`` gets each call that is over without one."""
+        self._driver: Final = driver
+        self._post: Final = post
+        self._adopt: Final = adopt
+        self._ended: Final = ended
+        self._paused: Final[dict[Call, Steps]] = {}
+        self._requests: Final[dict[Call, Request]] = {}
+        """The request that each call waits for, if any."""
+        self._poll: Callable[[], object] | None = None
+        """Sends the requests of the last step; None if it has made none."""
+        self.current: Call | None = None
+        """The call that is making a step."""
+
+    def start(self, call: Call) -> None:
+        """Runs a call until it waits."""
+        self._step(call, call.steps())
+        if self._poll is None:
+            return
+        if len(self._paused) == 1 and call in self._requests:
+            self._poll()
+        else:  # The requests of many threads leave together.
+            self._driver.wake()
+
+    def resume(self, call: Call) -> None:
+        """Runs a call until it waits again, unless it has moved into a task."""
+        steps = self._paused.pop(call, None)
+        if steps is None:
+            return
+        if self._driver.has_watchers:  # Their tasks must get the call's events before its thread goes on.
+            self._adopt(call, partial(_rest_of, steps))
+            return
+        self._step(call, steps)
+        if self._poll is not None:  # This may be the pump's task, which cannot wake itself.
+            self._post(self._driver.wake)
+
+    def cancel(self, call: Call) -> None:
+        """Cancels a call, whether it has a task or not."""
+        call.scope.cancel()
+        if call in self._requests:
+            self._driver.give_up(self._requests.pop(call))
+        if call in self._paused:
+            self._adopt(call, partial(_rest_of, self._paused.pop(call)))
+
+    def _step(self, call: Call, steps: Steps) -> None:
+        driver = self._driver
+        self.current, self._poll = call, None
+        driver.soon, driver.taskless = self._keep_poll, partial(self._outcome, call)
+        try:
+            if call.context.run(steps.send, None) is not None:
+                raise InvariantViolation(f"{call} needs a task, but is listed as plain")
+        except StopIteration as stop:
+            call.result = stop.value
+        except BaseException as error:  # The caller raises it.
+            call.error = error
+        else:
+            self._paused[call] = steps
+            return
+        finally:
+            self.current = driver.soon = driver.taskless = None
+        call.work = END[call.work]
+        self._ended(call)
+
+    def _keep_poll(self, poll: Callable[[], object]) -> bool:
+        self._poll = poll
+        return True
+
+    async def _outcome(self, call: Call, request: Request) -> Answer | None:
+        """Stands in for ``TrioDriver.outcome``."""
+        if request.done:
+            return request.unwrap()
+        is_answered = False
+
+        def answered(_: Request) -> None:
+            nonlocal is_answered
+            is_answered = True
+            self._requests.pop(call).token = None  # The session may keep the request for longer.
+            self.resume(call)
+
+        self._driver.follow(request, answered)
+        self._driver.wake()
+        self._requests[call] = request
+        await _pause()
+        if not is_answered:
+            await trio.sleep_forever()  # The call is in a cancelled task now.
+        return request.unwrap()
+
+
+class Milestone:
+    """Like ``trio.Event``, for calls with or without a task. Only a task may set it."""
+
+    def __init__(self) -> None:
+        self._event: Final = trio.Event()
+        self._waiters: Final[list[Callable[[], object]]] = []
+
+    def is_set(self) -> bool:
+        """Whether it has been reached."""
+        return self._event.is_set()
+
+    def set(self) -> None:
+        """Ends all waits."""
+        self._event.set()
+        while self._waiters:
+            self._waiters.pop()()
+
+    async def wait(self, stepper: Stepper, *, shield: bool = False) -> None:
+        """Returns once it is set. With ``shield``, cancellation does not end the wait."""
+        if stepper.current is not None and not self.is_set():
+            self._waiters.append(partial(stepper.resume, stepper.current))
+            await _pause()
+        if not self.is_set():
+            with trio.CancelScope(shield=shield):
+                await self._event.wait()
