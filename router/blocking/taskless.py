@@ -32,6 +32,7 @@ _METHODS: Final = {
     "Map": "contains entry get increment put put_if_absent remove replace",
     "Queue": "offer",
     "Value": "entry get replace set",
+    "WorkQueue": "submit",
 }
 PLAIN: Final = frozenset((kind, name) for kind, names in _METHODS.items() for name in names.split())
 """The plain methods, each with its class. A task is always correct, so only frequent ones are listed."""

@@ -22,6 +22,7 @@ ARGUMENTS = {
     },
     "Queue": {"offer": ("x",)},
     "Value": {"set": (1,), "replace": (1,)},
+    "WorkQueue": {"submit": ("x",)},
 }
 
 
@@ -42,7 +43,7 @@ def tasks(client):
 
 @pytest.mark.parametrize(("kind", "name"), sorted(PLAIN))
 def test_a_plain_call_starts_no_task(client, tasks, kind, name):
-    opener = "map" if kind == "KeyLock" else kind.lower()
+    opener = {"KeyLock": "map", "WorkQueue": "work_queue"}.get(kind, kind.lower())
     handle = getattr(client, opener)(f"plain {kind} {name}")
     method = getattr(handle.lock("k") if kind == "KeyLock" else handle, name)
     options = {"revision": 1} if name == "replace" else {}
