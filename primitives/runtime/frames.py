@@ -44,6 +44,7 @@ _RESUME_AFTER_YIELD: Final = 1
 """The low bits of RESUME's operand tell where the frame was suspended. From 3.13 on, a flag is above them."""
 
 _METHODS: Final = frozenset(("__enter__", "__aenter__", "__exit__", "__aexit__"))
+_WRAPPING: Final = _METHODS | {"enter_context", "enter_async_context"}
 _SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "trio", "uvloop"))
 """The packages that run tasks and the jobs of thread pools."""
 
@@ -82,9 +83,9 @@ def in_wait_for(task: Any) -> object:
 
 def seems_statement(frame: FrameType) -> bool:
     """Like :func:`is_entering` for a frame that enters a block, without bytecode: whether its function
-    neither is nor names a method of a context manager."""
+    neither is nor names a method of a context manager, and is no exit stack's."""
     code = frame.f_code
-    return code.co_name not in _METHODS and _METHODS.isdisjoint(code.co_names) and not _is_scheduler(frame)
+    return code.co_name not in _WRAPPING and _METHODS.isdisjoint(code.co_names) and not _is_scheduler(frame)
 
 
 def is_entering(frame: FrameType) -> bool:

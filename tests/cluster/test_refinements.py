@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import subprocess
 import sys
 import threading
@@ -189,3 +191,17 @@ def test_an_exit_that_fits_several_blocks_releases_none(url, changed):
             with pytest.raises(RuntimeError, match=r"`with lock\.acquire\(\)`"):
                 stack.pop_all().close()
             assert permits.available() == 0
+
+
+def test_asking_how_a_task_ended_leaves_its_error_for_asyncio_to_log(caplog):
+    async def invert(number):
+        return 1 / number
+
+    async def main():
+        tasks = [asyncio.create_task(invert(number)) for number in (1, 0)]
+        await asyncio.wait(tasks)
+        return [frames.has_returned(task) for task in tasks]
+
+    assert asyncio.run(main()) == [True, False]
+    gc.collect()
+    assert "never retrieved" in caplog.text
