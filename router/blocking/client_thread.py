@@ -234,8 +234,7 @@ class ClientThread:
                     self.tasks = self._nursery = tasks
                     self.stepper = Stepper(
                         cast(TrioDriver, client.driver),
-                        post=self.post,
-                        adopt=partial(tasks.start_soon, self._complete),
+                        adopt=lambda call, rest: tasks.start_soon(self._complete, call, rest),
                         ended=self._hand_over,
                     )
                     self._token = trio.lowlevel.current_trio_token()

@@ -63,14 +63,11 @@ class Stepper:
         self,
         driver: TrioDriver,
         *,
-        post: Callable[[Callable[[], object]], object],
         adopt: Callable[[Call, Callable[[], Awaitable[Any]]], object],
         ended: Callable[[Call], object],
     ) -> None:
-        """``post`` calls a function in a later pass. ``adopt`` starts a task for the rest of a call.
-        ``ended`` gets each call that is over without one."""
+        """``adopt`` starts a task for the rest of a call. ``ended`` gets each call that ends without one."""
         self._driver: Final = driver
-        self._post: Final = post
         self._adopt: Final = adopt
         self._ended: Final = ended
         self._paused: Final[dict[Call, Steps]] = {}
@@ -100,8 +97,8 @@ class Stepper:
             self._adopt(call, partial(_rest_of, steps))
             return
         self._step(call, steps)
-        if self._poll is not None:  # This may be the pump's task, which cannot wake itself.
-            self._post(self._driver.wake)
+        if self._poll is not None:
+            self._driver.wake()
 
     def cancel(self, call: Call) -> None:
         """Cancels a call, whether it has a task or not."""

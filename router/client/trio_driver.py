@@ -37,9 +37,7 @@ from quorate.router.tls.certificates import Credentials
 interrupts.protect()
 
 _current_task: Final = trio.lowlevel.current_task
-_reschedule: Final[Callable[[trio.lowlevel.Task, Any], None]] = trio.lowlevel.reschedule
-"""Tasks are woken with their ``Call`` instead of trio's ``Outcome``. trio only calls ``unwrap``, and creating
-an ``Outcome`` would take a tenth of the time of a whole call."""
+_reschedule: Final = trio.lowlevel.reschedule
 _wait_task_rescheduled: Final = trio.lowlevel.wait_task_rescheduled
 
 Dial = Callable[[str], Awaitable[ByteLink]]
@@ -100,7 +98,6 @@ class TrioDriver(ClientDriver):
 
     TIMEOUTS: ClassVar = (TimeoutError, trio.TooSlowError)
     dial_tcp = staticmethod(dial_tcp)
-    _finish = staticmethod(_reschedule)
 
     def __init__(
         self,
@@ -118,6 +115,8 @@ class TrioDriver(ClientDriver):
         """When the pump wakes without being called."""
         self._has_groups = False
         """Whether the session had groups when that was decided."""
+        self._is_woken = False
+        """Whether the pump must poll again. A callback of its own poll may have started a call."""
         self._thread: Final = get_ident()
         self.taskless: Callable[[Call], Awaitable[Answer | None]] | None = None
         """Replaces :meth:`outcome` while the blocking client steps a coroutine that has no task."""
@@ -145,8 +144,11 @@ class TrioDriver(ClientDriver):
         self._waiting[call] = _current_task()
         if self._pump_task is not None:
             self.wake()
-        answer: Answer | None = await _wait_task_rescheduled(lambda _: self._abort(call))
-        return answer
+        await _wait_task_rescheduled(lambda _: self._abort(call))
+        return call.unwrap()
+
+    def _finish(self, waiting: Any, call: Call, /) -> None:
+        _reschedule(waiting)
 
     def _abort(self, call: Call) -> trio.lowlevel.Abort:
         del self._waiting[call]
@@ -176,7 +178,7 @@ class TrioDriver(ClientDriver):
             self._wake_pump()
 
     def _wake_pump(self) -> None:
-        task = self._pump_task
+        task, self._is_woken = self._pump_task, True
         if task is not None:
             self._pump_task = None
             trio.lowlevel.reschedule(task)
@@ -187,6 +189,7 @@ class TrioDriver(ClientDriver):
         self._outages.begin(self.clock())
         pump, token = _current_task(), trio.lowlevel.current_trio_token()
         while True:
+            self._is_woken = False
             wake_ms, now_ms = self._poll(), self.clock()
             has_groups = self._has_groups = bool(self.core.groups)
             if has_groups:
@@ -197,8 +200,12 @@ class TrioDriver(ClientDriver):
                 self._guard_timer(seconds, partial(token.run_sync_soon, timer.cancel))
                 # Keep the timer unless the next poll is earlier: waking for nothing costs less.
                 while self._armed_ms <= wake_ms and bool(self.core.groups) is has_groups:
-                    self._pump_task = pump
-                    await _wait_task_rescheduled(self._abort_sleep)
+                    if self._is_woken:
+                        await trio.lowlevel.checkpoint()
+                    else:
+                        self._pump_task = pump
+                        await _wait_task_rescheduled(self._abort_sleep)
+                    self._is_woken = False
                     wake_ms = self._poll()
 
     def _abort_sleep(self, _: object) -> trio.lowlevel.Abort:
