@@ -74,6 +74,8 @@ LEVEL_OF_INTERRUPTIONS: Final = 13
 """A slow command stops its user's state machine, whose timers and holds then affect no other primitive."""
 LEVEL_OF_RESERVES: Final = 13
 """Group 0 records how far consumers may exceed a quota that is reached."""
+LEVEL_OF_FENCING: Final = 13
+"""A command checks that a grant is held, and a transaction can use one partition of a primitive."""
 
 LEVEL: Final = 13
 """The highest level that this release knows."""

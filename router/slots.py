@@ -45,6 +45,14 @@ def slot_of_partition(salt: bytes, primitive: PrimitiveId, partition: int) -> Sl
     return SlotId((first + partition) % SLOTS)
 
 
+def locate(salt: bytes, primitive: PrimitiveId, partitions: int, key: bytes) -> tuple[SlotId, int]:
+    """The slot and the partition of an encoded key. ``partitions`` is 0 if the primitive has none."""
+    if not partitions:
+        return primitive.slot, 0
+    partition = partition_of_key(salt, key, partitions)
+    return slot_of_partition(salt, primitive, partition), partition
+
+
 def holds(salt: bytes, slot: int, primitive: PrimitiveId, partition: int, partitions: int) -> bool:
     """Whether a primitive with this number of partitions (0 if it is not partitioned) has the partition, and
     has it in ``slot``."""

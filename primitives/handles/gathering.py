@@ -21,11 +21,13 @@ class GatheredStep(Protocol):
     """Takes the requests of a method that is a step of a transaction."""
 
     def command(
-        self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool
+        self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool, *, key: bytes | None
     ) -> Awaitable[Answer]:
         """Makes a command part of the transaction, and waits for its answer."""
 
-    def query(self, ref: Reference, op: int, args: list[Any], body: bytes) -> Awaitable[Answer]:
+    def query(
+        self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
+    ) -> Awaitable[Answer]:
         """The same for a query."""
 
     def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:

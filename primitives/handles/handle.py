@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final, NoReturn, Protocol, TypeVar
 import anyio
 
 from quorate.primitives.handles.gathering import Gathering, not_in_transactions
-from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.values import PLAIN, Codec
 from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
 from quorate.primitives.public import publish
@@ -233,6 +233,9 @@ class ClientPort(Protocol):
     ) -> list[tuple[int, list[int]]] | None:
         """The partitions that hold ``keys``, each with the indexes of its keys. Returns None if the primitive
         does not exist and ``create`` is False."""
+
+    def _locate(self, found: Resolved, key: bytes) -> tuple[int, int]:
+        """The slot and the partition that hold a key."""
 
     def clock_seconds(self) -> float:
         """The time by the clock of the client's leases."""

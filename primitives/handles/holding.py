@@ -13,7 +13,8 @@ sides count the session timeout, and the client starts earlier and stops sooner:
 The order also holds when the slot moves (``host/moving/moves.py``), when an administrator ends the session
 (``host/sessions.py``), and when the primitive is deleted (``host/draining.py``).
 
-The trap: a process can be paused between a check and its next action. Only the fencing token covers that gap.
+The trap: a process can be paused between a check and its next action. Only fencing covers that gap: the
+token outside the cluster, and :meth:`Fence.check` in a transaction.
 """
 
 from __future__ import annotations
@@ -363,6 +364,31 @@ class Held(Taking):
 
     def __repr__(self) -> str:
         return f"<grant {self.token} of {self._called!r}, {self.state}>"
+
+
+class Fence(Held):
+    """A grant that can fence the steps of a transaction."""
+
+    __slots__ = ()
+
+    async def check(self) -> bool:
+        """Asks the cluster whether it is still held. Returns False if it is lost or released.
+
+        Use it as a step of a transaction: the other steps then take effect only while it is held, however
+        long the program was paused. Checking first and writing afterwards leaves a gap. Needs feature level
+        13.
+        """
+        if self._released or self.lost:
+            return False
+        try:
+            answer = await self._send_check()
+        except SessionLost:
+            return False
+        return answer.code == Code.OK
+
+    async def _send_check(self) -> Answer:
+        """Sends the command that checks it. Like a release, that goes to the grant's own primitive."""
+        raise NotImplementedError
 
 
 class Holder(NamedTuple):

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeUnknown, QuorateError, TooLarge
 from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.steps import NotApplied, Step, to_step
 from quorate.primitives.host.requests import OPERATIONS
@@ -23,6 +24,7 @@ from quorate.primitives.wire.transaction_records import (
     FAILURE,
     RUNS_A_CLASS,
     Part,
+    Partition,
     PartKind,
     decode_outcomes,
     encode_parts,
@@ -68,6 +70,7 @@ class RunningStep:
         "error",
         "has_more",
         "is_overtaken",
+        "key",
         "part",
         "ref",
         "result",
@@ -105,6 +108,8 @@ class RunningStep:
         """The request that the method waits for; None before it has begun, and when it has ended."""
         self.part: Part | None = None
         """Its call in the transaction."""
+        self.key: bytes | None = None
+        """The key that chooses the partition of its call, if that has one."""
         self.has_more = False
         """Whether it has said that its query will be followed by others."""
         self.is_overtaken = False
@@ -119,19 +124,21 @@ class RunningStep:
     # --- For the method -------------------------------------------------------------------------------
 
     def command(
-        self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool
+        self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool, *, key: bytes | None
     ) -> Awaitable[Answer]:
         if self.part is not None:
             raise self._failure or RuntimeError(f"{self._step} needs a second command, which was not sent")
-        return self._join(op, PartKind.GRANT if grants else PartKind.COMMAND, args, body)
+        return self._join(op, PartKind.GRANT if grants else PartKind.COMMAND, args, body, key)
 
-    def query(self, ref: Reference, op: int, args: list[Any], body: bytes) -> Awaitable[Any]:
+    def query(
+        self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
+    ) -> Awaitable[Any]:
         if self.part is not None:  # The answer was too long for one page.
             # An etcd key space reads the rest at the revision of the step.
             if self.is_overtaken and self._failure is None and ref.type != EtcdMachine.TYPE:
                 raise self.too_large()
-            return self.outside(lambda: self._port.query(ref, op, args, body))
-        return self._join(op, PartKind.QUERY, args, body)
+            return self.outside(lambda: self._port.query(ref, op, args, body, key=key))
+        return self._join(op, PartKind.QUERY, args, body, key)
 
     def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         if self._failure is not None:
@@ -158,8 +165,9 @@ class RunningStep:
         """The error for a transaction that this step has stopped."""
         return NotApplied(f"step {self._index + 1}, {self._step}, {what}; no step took effect", self._index)
 
-    def _join(self, op: int, kind: int, args: list[Any], body: bytes) -> Pause:
-        self.part = tuple.__new__(Part, (0, self.ref.type, op, kind, args, body))
+    def _join(self, op: int, kind: int, args: list[Any], body: bytes, key: bytes | None) -> Pause:
+        self.key = key
+        self.part = tuple.__new__(Part, (0, self.ref.type, op, kind, args, body, None))
         return _FOR_ALL
 
     # --- For the transaction --------------------------------------------------------------------------
@@ -169,6 +177,12 @@ class RunningStep:
         """Whether its primitive has partitions, or would get some."""
         ref = self.ref
         return ref.partitions != 0 if ref.spread is None else bool(ref.spread)
+
+    @property
+    def is_check(self) -> bool:
+        """Whether it checks a grant."""
+        step = self._step
+        return isinstance(step.owner, Fence) and step.method.__name__ == "check"
 
     @property
     def outside_call(self) -> Callable[[], Awaitable[Any]] | None:
@@ -246,8 +260,8 @@ def _place(ref: Reference) -> tuple[str, str | None, str]:
 
 
 def are_resolved(steps: list[RunningStep]) -> bool:
-    """Whether all primitives are known to exist, without partitions."""
-    return all(running.ref.primitive is not None and not running.is_spread for running in steps)
+    """Whether all primitives are known to exist."""
+    return all(running.ref.primitive is not None for running in steps)
 
 
 def begin(steps: list[RunningStep]) -> RunningStep | None:
@@ -264,23 +278,48 @@ def begin(steps: list[RunningStep]) -> RunningStep | None:
     return None
 
 
-def request(steps: list[RunningStep]) -> tuple[int, bytes, bool] | None:
-    """The transaction of the steps that wait: its slot, its body, and whether it grants something. None if
-    another task has just deleted a primitive."""
+def _common_key(steps: list[RunningStep]) -> bytes | None:
+    """The key of all steps if their primitive has partitions, else None. Raises ValueError if they have no
+    common key. Two keys are refused even in one partition, since another cluster would hash them apart."""
+    if not any(running.is_spread for running in steps):
+        return None
+    for running in steps:
+        if running.key is None or running.key != steps[0].key:
+            raise running.refusal(
+                "its keys are spread over partitions in several groups, so each step must name the same "
+                "single key. For more, open it by client.together(key), or with pinned=True; on the command "
+                "line, use --together KEY"
+            )
+    return steps[0].key
+
+
+def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, bool] | None:
+    """The transaction of the steps that wait: its slot, its body, and whether it grants something. None if a
+    primitive has to be looked up or created first."""
     parts: list[Part] = []
-    slot, grants = 0, False
+    first, key = steps[0].ref.last, _common_key(steps)
+    if first is None:
+        return None
+    slot: int = first.primitive.slot
+    partition: Partition | None = None
+    if key is not None:
+        if any(running.ref.primitive != first.primitive for running in steps):
+            return None  # One of the handles remembers a deleted primitive.
+        slot, number = port._locate(first, key)
+        partition = Partition(first.primitive.slot, number)
+    grants = False
     for running in steps:
         primitive, asked = running.ref.primitive, running.part
         if primitive is None:
             return None
         if asked is None:
             raise InvariantViolation("a step waits without a request")
-        part = tuple.__new__(Part, (primitive.revision, *asked[1:]))
+        part = tuple.__new__(Part, (primitive.revision, *asked[1:-1], partition))
         reason = obstacle(OPERATIONS[part.type], part, parts)
         if reason:
             raise running.refusal(reason)
         parts.append(part)
-        slot, grants = primitive.slot, grants or part.kind == PartKind.GRANT
+        grants = grants or part.kind == PartKind.GRANT
     for at, running in enumerate(steps):
         running.is_overtaken = parts[at].kind == PartKind.QUERY and is_changed_by(parts[at], parts[at + 1 :])
         if running.is_overtaken and running.has_more:

@@ -57,7 +57,7 @@ def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
     - ``compare_and_set``, ``put_if_absent`` and ``replace``;
     - ``remove`` or ``pop`` of a missing entry, and ``add`` of an element that a set has;
     - ``poll``, ``try_take`` and ``try_acquire`` that get nothing;
-    - ``complete``, ``extend`` and ``release`` of what is lost;
+    - ``check``, ``complete``, ``extend`` and ``release`` of what is lost;
     - ``transact`` of a key space whose checks fail, unless it has ``otherwise``.
 
     Calls that only report how much they changed never fail that way: ``put`` of a multimap, ``add_all`` of
@@ -70,7 +70,7 @@ def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
 
     Only one step may change the same lock, semaphore, read-write lock, election, latch, barrier, group or
     key space, or lock a key of the same map. Their tokens and versions are revisions, and a transaction has
-    only one.
+    only one. ``check`` changes nothing, so ``release`` may follow it.
     """
     owner = getattr(method, "__self__", None)
     if owner is None or not callable(method):

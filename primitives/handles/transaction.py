@@ -41,7 +41,7 @@ class Transaction(Taking):
         steps = self._steps
         try:
             if not are_resolved(steps):
-                await self._resolve(steps)
+                await self._resolve(steps, has_keys=False)
             while (reading := begin(steps)) is not None:
                 await self._read_outside(reading)
             if asking := waiting(steps):
@@ -54,15 +54,20 @@ class Transaction(Taking):
             raise
         return results(steps)
 
-    async def _resolve(self, steps: list[RunningStep]) -> None:
+    async def _resolve(self, steps: list[RunningStep], *, has_keys: bool) -> None:
         """Finds the primitives, and creates those that are missing. That needs the right to write, so it
-        looks first."""
-        port, unknown = self._port, [running.ref for running in steps if running.ref.primitive is None]
-        found = await together([partial(port.partitions, ref) for ref in unknown])
-        _refuse_spread(steps)
-        missing = [ref for ref, partitions in zip(unknown, found, strict=True) if partitions is None]
-        await together([partial(port.spread, ref, (), create=True) for ref in missing])
-        _refuse_spread(steps)  # Another client may have created one meanwhile.
+        looks first.
+
+        ``has_keys``: the steps' keys are accepted. Only then does it create a primitive with partitions, so
+        that a caller who is refused can still create it pinned."""
+        port, unknown = self._port, [running for running in steps if running.ref.primitive is None]
+        found = await together([partial(port.partitions, running.ref) for running in unknown])
+        missing = [running for running, partitions in zip(unknown, found, strict=True) if partitions is None]
+        for running in missing:
+            if running.is_check:
+                raise running.unmet()
+        created = [running.ref for running in missing if has_keys or not running.is_spread]
+        await together([partial(port.spread, ref, (), create=True) for ref in created])
 
     async def _read_outside(self, running: RunningStep) -> None:
         """Makes the calls of a method that are no part of the transaction."""
@@ -76,7 +81,7 @@ class Transaction(Taking):
 
     async def _send(self, asking: list[RunningStep]) -> Answer:
         for _ in range(ATTEMPTS_MAX):
-            if (made := request(asking)) is not None:
+            if (made := request(self._port, asking)) is not None:
                 slot, body, grants = made
                 answer = await self._port.send_transaction(slot, body, grants=grants)
                 is_refused = answer.code == Code.CONDITION
@@ -84,14 +89,5 @@ class Transaction(Taking):
                     return answer
             for running in asking:
                 self._port.forget(running.ref)
-            await self._resolve(asking)
+            await self._resolve(asking, has_keys=True)
         raise Unavailable("primitives were deleted too often while the transaction was tried")
-
-
-def _refuse_spread(steps: list[RunningStep]) -> None:
-    for running in steps:
-        if running.is_spread:
-            raise running.refusal(
-                "its keys are spread over partitions in several groups: open it by client.together(key), or "
-                "with pinned=True; on the command line, use --together KEY"
-            )

@@ -219,6 +219,9 @@ _CATALOG: Final = Operations(
     - `created` is the revision in the primitive's id. In an outcome it is 0 unless the call's kind is 2.
     - `kind` is 0 for a command, 1 for a query, and 2 for a command whose grant is released if the transaction
       is withdrawn.
+    - From level 13 on, all calls may instead use one partition in this slot. Add 128 to each `kind`, and put
+      the slot of the primitive's id u16 and the partition u16 before the arguments. Each outcome then has 128
+      added to its code, and the same four bytes before its result. The lengths do not count them.
     - The leader checks each call as if it came alone, and refuses those that
       [cannot take part](../use/transactions.md). The error text begins with the number of the call.
     - Among the outcomes, only a query can have the code CONDITION.
@@ -277,11 +280,16 @@ def check_level(level: int, type: int, op: int, args: list[Any]) -> None:
             what = "a name that lies together with others"
         else:
             what = indefinite(NAMES[args[2] if type == Type.CATALOG and op == CatalogOp.CREATE else type])
-        text = (
-            f"{what} needs level {needed} for this, and the cluster has level {level}: "
-            "upgrade all nodes, then run `quorate cluster upgrade`"
-        )
-        raise Refused(Code.UPGRADE_NEEDED, text)
+        raise upgrade_needed(what, needed, level)
+
+
+def upgrade_needed(what: str, needed: int, level: int) -> Refused:
+    """The refusal of something that needs a higher level than ``level``, the cluster's."""
+    text = (
+        f"{what} needs level {needed} for this, and the cluster has level {level}: "
+        "upgrade all nodes, then run `quorate cluster upgrade`"
+    )
+    return Refused(Code.UPGRADE_NEEDED, text)
 
 
 def _level_of(type: int, op: int, args: list[Any]) -> int:

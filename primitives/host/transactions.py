@@ -14,9 +14,9 @@ from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import FAILED_TEXT, Execution
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.levels import LEVEL_OF_FENCING, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.replicated.machine import OK, Result, RowsExceeded
-from quorate.primitives.wire.ids import PrimitiveId, Revision
+from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import BadRecord
 from quorate.primitives.wire.transaction_records import (
@@ -30,11 +30,13 @@ from quorate.primitives.wire.transaction_records import (
     is_changed_by,
     obstacle,
     operation_of,
+    target_of,
 )
 
 ROWS_MAX: Final = 10_000
 """The rows that all calls of a transaction write, the host's included. Each call has the usual limit, too."""
 _TOO_MUCH: Final[Result] = (Code.TOO_LARGE, b"the transaction reads or changes too much: split it")
+_MALFORMED: Final[Result] = (Code.BAD_REQUEST, b"not a transaction")
 _UNKNOWN: Final[Result] = (Code.BAD_REQUEST, b"unknown operation")
 
 
@@ -56,7 +58,9 @@ class Transactions:
         try:
             parts = decode_parts(body)
         except BadRecord:
-            return Code.BAD_REQUEST, b"not a transaction"
+            return _MALFORMED
+        if context.level < LEVEL_OF_FENCING and parts[0].partition is not None:
+            return _MALFORMED
         outcomes = [APPLIED]
         size = rows = 0
         for at, part in enumerate(parts):
@@ -75,7 +79,7 @@ class Transactions:
     def _call(
         self, context: HostContext, slot: int, part: Part, earlier: list[Part], later: list[Part]
     ) -> Result:
-        instance = self._find(slot, part.created)
+        instance = self._instances.find(target_of(slot, part.created, part.partition))
         if instance is None or instance.type != part.type:
             return Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH, b""
         machine = instance.machine
@@ -108,14 +112,11 @@ class Transactions:
         """Releases what the calls of a transaction were granted, like ``Machine.withdraw``. The last call
         comes first, so that elements return to a queue in their order. All other changes stay."""
         slot = context.slot
-        for granted_by, _, result in reversed(decode_outcomes(answer)):
-            instance = self._find(slot, granted_by) if granted_by else None
+        for granted_by, _, result, partition in reversed(decode_outcomes(answer)):
+            instance = self._instances.find(target_of(slot, granted_by, partition)) if granted_by else None
             if instance is not None:
                 context.instance = instance
                 context.revision = Revision(context.revision + 1)  # It may grant something to a waiter.
                 instance.machine.withdraw(context, waiter, result)
                 self._tables.renew()
         return OK
-
-    def _find(self, slot: int, created: int) -> Instance | None:
-        return self._instances.find((slot, tuple.__new__(PrimitiveId, (slot, created)), 0))

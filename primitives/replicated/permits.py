@@ -115,6 +115,12 @@ class Permits:
         self.serve(ctx, state._replace(taken=state.taken - freed))
         return OK
 
+    def check(self, ctx: Context, token: int) -> Result:
+        """CONDITION unless the command's session has the grant with that token."""
+        if not 0 < token < 1 << 64:
+            return CONDITION
+        return CONDITION if ctx.view(self._grants_table).get(GRANT.pack(ctx.session, token)) is None else OK
+
     def resize(self, ctx: Context, limit: int) -> None:
         """Sets the number of all permits. Grants stay, even if they are more."""
         self.serve(ctx, self.state(ctx)._replace(limit=limit))

@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, TooLarge
-from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_FENCING
 from quorate.primitives.wire.codec import check_namespace, decode_key
 from quorate.primitives.wire.limits import (
     ENCODED_KEY_BYTES_MAX,
@@ -580,4 +580,12 @@ PAGE_BY_INDEX: Final = Operation(
     "PAGE", Bytes("after", 8, 8, or_none=True), Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents")
 )
 CLEAR: Final = Operation("CLEAR", space=Space.FREES)
+CHECK: Final = Operation(
+    "CHECK",
+    TOKEN,
+    space=Space.FREES,
+    level=LEVEL_OF_FENCING,
+    doc="Changes nothing. It fences the other calls of a transaction",
+    answer="CONDITION: this session does not hold that grant",
+)
 SIZE: Final = Operation("SIZE", answer="u64")

@@ -2,6 +2,9 @@
 
 The command's body has a *part* for each call: a header, the encoded arguments and the body. Its answer is
 ``APPLIED`` and an outcome for each call, or CONDITION with the failure of one.
+
+A part names its primitive by a revision, since the transaction's slot is the rest of the id. A partition lies
+in another slot than its primitive's name, so its parts and their outcomes also have a :class:`Partition`.
 """
 
 from __future__ import annotations
@@ -30,6 +33,10 @@ RUNS_A_CLASS: Final = (
 )
 _PART: Final = struct.Struct(">QBBBHI")
 _OUTCOME: Final = struct.Struct(">QBI")
+_PARTITION: Final = struct.Struct(">HH")
+_HAS_PARTITION: Final = 128
+"""Added to a part's kind or an outcome's code: a partition follows the header."""
+_KIND_AT: Final = 10
 
 
 class PartKind:
@@ -41,16 +48,26 @@ class PartKind:
     """A command whose result is released if the client withdraws the transaction."""
 
 
+class Partition(NamedTuple):
+    """The partition that all calls of a transaction use."""
+
+    home: int
+    """The slot in its primitive's id."""
+    number: int
+
+
 class Part(NamedTuple):
     """A call of a transaction."""
 
     created: int
-    """The revision at which its primitive was created: with the transaction's slot, its id."""
+    """The revision at which its primitive was created; see :func:`target_of`."""
     type: int
     op: int
     kind: int
     args: list[Any]
     body: bytes
+    partition: Partition | None = None
+    """None if the primitive has no partitions."""
 
 
 class Outcome(NamedTuple):
@@ -60,6 +77,24 @@ class Outcome(NamedTuple):
     """For a call of the kind ``GRANT``: :attr:`Part.created`. Otherwise 0."""
     code: int
     result: bytes
+    partition: Partition | None = None
+
+
+def target_of(slot: int, created: int, partition: Partition | None) -> tuple[int, PrimitiveId, int]:
+    """The slot, primitive and partition of a call, in a transaction of ``slot``."""
+    if partition is None:
+        return slot, tuple.__new__(PrimitiveId, (slot, created)), 0
+    return slot, tuple.__new__(PrimitiveId, (partition.home, created)), partition.number
+
+
+def primitive_of(transaction: Command, part: Part) -> PrimitiveId:
+    """The primitive of a call."""
+    return target_of(transaction.slot, part.created, part.partition)[1]
+
+
+def names_partition(body: bytes) -> bool:
+    """Whether an encoded transaction is for a partition. The body may be invalid."""
+    return len(body) > _KIND_AT and body[_KIND_AT] >= _HAS_PARTITION
 
 
 def encode_parts(parts: Sequence[Part]) -> bytes:
@@ -71,7 +106,11 @@ def encode_parts(parts: Sequence[Part]) -> bytes:
         arguments += len(args)
         if len(args) > ARGUMENT_BYTES_MAX or arguments > ENVELOPE_BYTES_MAX:
             raise TooLarge(f"keys and other arguments of {arguments} bytes: make the transaction smaller")
-        head = _PART.pack(part.created, part.type, part.op, part.kind, len(args), len(part.body))
+        partition = part.partition
+        kind = part.kind if partition is None else part.kind + _HAS_PARTITION
+        head = _PART.pack(part.created, part.type, part.op, kind, len(args), len(part.body))
+        if partition is not None:
+            head += _PARTITION.pack(partition.home, partition.number)
         pieces += (head, args, part.body)
     body = b"".join(pieces)
     if len(body) > REQUEST_BYTES_MAX:
@@ -90,18 +129,25 @@ def decode_parts(body: bytes) -> list[Part]:
         if args_at > len(body):
             raise BadRecord(f"call {len(parts) + 1} is cut short")
         created, type_, op, kind, args_bytes, body_bytes = _PART.unpack_from(body, at)
+        partition: Partition | None = None
+        if kind >= _HAS_PARTITION and args_at + _PARTITION.size <= len(body):
+            partition = Partition(*_PARTITION.unpack_from(body, args_at))
+            kind -= _HAS_PARTITION
+            args_at += _PARTITION.size
         body_at = args_at + args_bytes
         at = body_at + body_bytes
         arguments += args_bytes
         if at > len(body) or kind > PartKind.GRANT or not created:
             raise BadRecord(f"call {len(parts) + 1} is cut short, or has no valid kind or primitive")
+        if parts and (partition != parts[0].partition or (partition and created != parts[0].created)):
+            raise BadRecord(f"call {len(parts) + 1} is for another partition than call 1")
         if args_bytes > ARGUMENT_BYTES_MAX or arguments > ENVELOPE_BYTES_MAX:
             raise BadRecord(f"call {len(parts) + 1} has too many bytes of arguments")
         try:
             args = unpack(body[args_at:body_at])
         except ValueError:
             raise BadRecord(f"the arguments of call {len(parts) + 1} are no flat array of CBOR") from None
-        parts.append(tuple.__new__(Part, (created, type_, op, kind, args, body[body_at:at])))
+        parts.append(tuple.__new__(Part, (created, type_, op, kind, args, body[body_at:at], partition)))
     if not parts:
         raise BadRecord("no call")
     return parts
@@ -109,7 +155,11 @@ def decode_parts(body: bytes) -> list[Part]:
 
 def encode_outcome(part: Part, code: int, result: bytes) -> bytes:
     """Encodes what a call has answered."""
-    return _OUTCOME.pack(part.created if part.kind == PartKind.GRANT else 0, code, len(result)) + result
+    granted_by, partition = part.created if part.kind == PartKind.GRANT else 0, part.partition
+    if partition is None:
+        return _OUTCOME.pack(granted_by, code, len(result)) + result
+    head = _OUTCOME.pack(granted_by, code + _HAS_PARTITION, len(result))
+    return head + _PARTITION.pack(partition.home, partition.number) + result
 
 
 def decode_outcomes(answer: bytes) -> list[Outcome]:
@@ -118,14 +168,19 @@ def decode_outcomes(answer: bytes) -> list[Outcome]:
     at = len(APPLIED)
     while at < len(answer):
         granted_by, code, size = _OUTCOME.unpack_from(answer, at)
+        partition: Partition | None = None
+        if code >= _HAS_PARTITION:
+            partition = Partition(*_PARTITION.unpack_from(answer, at + _OUTCOME.size))
+            code -= _HAS_PARTITION
+            at += _PARTITION.size
         at += _OUTCOME.size + size
-        outcomes.append(tuple.__new__(Outcome, (granted_by, code, answer[at - size : at])))
+        outcomes.append(tuple.__new__(Outcome, (granted_by, code, answer[at - size : at], partition)))
     return outcomes
 
 
 def as_command(transaction: Command, part: Part) -> Command:
     """The command that a call of a transaction would be if it came alone."""
-    slot = transaction.slot
+    slot, primitive, partition = target_of(transaction.slot, part.created, part.partition)
     return tuple.__new__(
         Command,
         (
@@ -135,8 +190,8 @@ def as_command(transaction: Command, part: Part) -> Command:
             transaction.epoch,
             transaction.sequence,
             0,
-            tuple.__new__(PrimitiveId, (slot, part.created)),
-            0,
+            primitive,
+            partition,
             part.type,
             part.op,
             (),

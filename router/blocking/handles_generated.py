@@ -45,12 +45,12 @@ from quorate.router.client.namespaces import Namespace
 from quorate.router.shardmap import ShardMap
 
 __all__ = [
-    "Acquirer", "Barrier", "Client", "Counter", "CounterMap", "Election", "Entering", "Etcd", "Grant",
-    "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock", "KeyedHandle",
-    "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map", "Membership", "Multimap",
-    "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Round", "Semaphore", "Session", "Set",
-    "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree", "Value", "Watch", "Work", "WorkQueue",
-    "WriteGrant", "WriteLock",
+    "Acquirer", "Barrier", "Client", "Counter", "CounterMap", "Election", "Entering", "Etcd", "Fence",
+    "Grant", "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock",
+    "KeyedHandle", "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map",
+    "Membership", "Multimap", "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Round",
+    "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree", "Value",
+    "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
 ]
 
 
@@ -789,7 +789,20 @@ class Counter(Handle):
         return self._call(timeout, "compare_and_set", old, new)
 
 
-class Grant(Held):
+class Fence(Held):
+    """A grant that can fence the steps of a transaction."""
+
+    def check(self, *, timeout: float | None = None) -> bool:
+        """Asks the cluster whether it is still held. Returns False if it is lost or released.
+
+        Use it as a step of a transaction: the other steps then take effect only while it is held, however
+        long the program was paused. Checking first and writing afterwards leaves a gap. Needs feature level
+        13.
+        """
+        return self._call(timeout, "check")
+
+
+class Grant(Fence):
     """A lock that this client holds until it releases it or loses its lease.
 
     ``with grant:`` runs a block and then releases the lock; see :class:`Lock`. A grant can be entered
@@ -1645,7 +1658,7 @@ class WorkQueue(Handle, Generic[V]):
         )
 
 
-class Permit(Held):
+class Permit(Fence):
     """Permits that this client holds until it releases them or loses its lease.
 
     ``with permit:`` runs a block and then releases them; see :class:`Semaphore`. A permit can be
@@ -3550,7 +3563,7 @@ class Locks(Acquirer[HeldLocks]):
     """
 
 
-class KeyGrant(Held):
+class KeyGrant(Fence):
     """The lock of a key that this client holds; see :class:`Grant`."""
 
 
@@ -3570,7 +3583,7 @@ class KeyLock(Acquirer[KeyGrant]):
         return self._call(timeout, "waiting", read=read)
 
 
-class Term(Held):
+class Term(Fence):
     """The leadership of this client, until it resigns, loses its lease or is deposed.
 
     ``with term:`` runs a block and then resigns. ``term.lost`` becomes true if the lease is lost, and
@@ -3669,7 +3682,7 @@ class Work(Items[Task[V]]):
     """
 
 
-class ReadGrant(Held):
+class ReadGrant(Fence):
     """A lock that this client holds for reading, until it releases it or loses its lease.
 
     ``with grant:`` runs a block and then releases the lock; see :class:`ReadWriteLock`. A grant can be
@@ -3681,7 +3694,7 @@ class ReadLock(Acquirer[ReadGrant]):
     """The reading side of a read-write lock: ``with lock.read():`` holds it for a block."""
 
 
-class WriteGrant(Held):
+class WriteGrant(Fence):
     """A lock that this client holds for writing, until it releases it, downgrades it or loses its lease.
 
     ``with grant:`` runs a block and then releases the lock; see :class:`ReadWriteLock`. A grant can be
@@ -3692,7 +3705,8 @@ class WriteGrant(Held):
         """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
         Returns False if it was already lost or released.
 
-        The token stays the same. If the call is cancelled, the downgrade continues in the background.
+        The token stays the same, and ``check`` still passes. If the call is cancelled, the downgrade
+        continues in the background.
         """
         return self._call(timeout, "downgrade")
 

@@ -16,11 +16,11 @@ from quorate.primitives.errors import InvariantViolation, ProtocolError, Session
 from quorate.primitives.handles.blocks import for_any_task
 from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import ReadLevel
-from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
 from quorate.primitives.public import publish
 from quorate.primitives.wire.codec import check_name, check_namespace, decode_value
-from quorate.primitives.wire.ids import RESERVE_MARK
+from quorate.primitives.wire.ids import RESERVE_MARK, SlotId
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.together import KEY, SEPARATOR
@@ -38,7 +38,7 @@ from quorate.router.interrupts import uninterrupted
 from quorate.router.session.core import SessionCore
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
-from quorate.router.slots import partition_of_key, slot_of_partition
+from quorate.router.slots import locate, partition_of_key
 from quorate.router.tls.certificates import Credentials, Tls, with_environment
 from quorate.router.tokens import TokenSource, find_token
 
@@ -476,7 +476,7 @@ class Client(Openers):
         :meta private:
         """
         if self.gathering.step is not None:
-            return self.gathering.step.command(ref, op, args, body, deferred)
+            return self.gathering.step.command(ref, op, args, body, deferred, key=key)
         driver = self._driver
         call = self._core.command(driver.begin(), ref, op, args, body, key, partition, deferred, carry_on)
         outcome: Awaitable[Answer | None] = driver.grant(call) if deferred else driver.outcome(call)
@@ -500,7 +500,7 @@ class Client(Openers):
         :meta private:
         """
         if self.gathering.step is not None:
-            return self.gathering.step.query(ref, op, args, body)
+            return self.gathering.step.query(ref, op, args, body, key)
         driver = self._driver
         call = self._core.query(driver.begin(), ref, op, args, body, key, partition, read)
         outcome = driver.outcome(call)
@@ -596,6 +596,9 @@ class Client(Openers):
         answer = await self._driver.outcome(self._core.resolve(self._driver.begin(), ref, create=create))
         return None if answer is None else ref.spread
 
+    def _locate(self, found: Resolved, key: bytes) -> tuple[SlotId, int]:
+        return locate(self._map().salt, found.primitive, found.spread, key)
+
     def clock_seconds(self) -> float:
         """The time by the clock of the client's leases.
 
@@ -616,10 +619,8 @@ class Client(Openers):
         """
         if ref.last is None:
             raise SessionLost("nothing is held: this client has not used the primitive")
-        shard_map = self._map()
         primitive, spread, _ = ref.last
-        partition = partition_of_key(shard_map.salt, key, spread) if spread else 0
-        slot = slot_of_partition(shard_map.salt, primitive, partition) if spread else primitive.slot
+        slot, partition = locate(self._map().salt, primitive, spread, key)
         lease = self._core.slot_lease(slot)
         if lease is None:
             raise SessionLost("there is no lease with the primitive's group")

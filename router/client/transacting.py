@@ -49,7 +49,10 @@ class Transacting:
 
         A step is ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. Its
         method belongs to a handle, a task or a grant, and must not wait for other clients. All primitives
-        have the same key of :meth:`Client.together`, or all steps use one primitive without partitions.
+        have the same key of :meth:`Client.together`, or all steps use one primitive. If that has partitions,
+        all steps name the same single key, which needs feature level 13.
+
+        A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 
         Each step sees what those before it changed. All changes have one revision. Primitives that do not
         exist are created first, and stay even if no step takes effect. So even reading one of them needs

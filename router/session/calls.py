@@ -562,6 +562,7 @@ _TEXTS: Final = {
 _UNKNOWN: Final = re.compile(
     r"unknown (operation|type of primitive)$|not an operation of |not the arguments of this operation$"
     r"|there is no type \d|.* has no (command|query) \d|.*the name has a control character, U\+001F"
+    r"|catalog TRANSACT: call 1 is cut short, or has no valid kind"
 )
 """How nodes refuse a type, an operation or an argument that their release does not have."""
 

@@ -183,3 +183,26 @@ def test_the_command_line_changes_all_or_nothing(run) -> None:
     assert code == 2 and "is not co-located" in errors
     assert "'stock' of 'shop of shells'" in run("primitive", "ls", *shop)[1]
     assert run("counter", "get", "stock", "--together", "")[0] == 2
+
+
+def test_a_key_lock_fences_its_key_in_a_partitioned_map(client) -> None:
+    accounts = client.map("fenced accounts")
+    with accounts.lock("alice") as grant:
+        assert grant.check()
+        client.transact(step(grant.check), step(accounts.put, "alice", {"a": 1, "b": 2}))
+        client.transact(step(grant.check), step(accounts.compare_and_set, "alice", {"b": 2, "a": 1}, 7))
+    with pytest.raises(quorate.NotApplied):
+        client.transact(step(grant.check), step(accounts.put, "alice", 0))
+    assert accounts.get("alice") == 7
+
+
+def test_a_transaction_opens_its_partition_even_after_the_map_was_replaced(client, node) -> None:
+    data = client.map("replaced under transactions")
+    with quorate.blocking.connect(node.url) as other:
+        for options in ({"partitions": 3}, {"pinned": True}, {"partitions": 5}, None):
+            if options:
+                other.map(data.name, **options).put("first", 0)
+            for key in "abcd":
+                assert client.transact((data.increment, key), (data.get, key)) == (1, 1)
+                assert other.map(data.name).get(key) == 1
+            other.map(data.name).delete()

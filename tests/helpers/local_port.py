@@ -117,6 +117,7 @@ class LocalPort:
         self.registrations = 0
         self._session: Session | None = None
         self._lease = LocalLease()
+        self._resolved: dict[PrimitiveId, Reference] = {}
         self.sends = True
         self.delivers = True
         self.refuses: QuorateError | None = None
@@ -171,7 +172,7 @@ class LocalPort:
         carry_on: bool = False,
     ) -> Answer:
         if self.gathering.step is not None:
-            return await self.gathering.step.command(ref, op, args, body, deferred)
+            return await self.gathering.step.command(ref, op, args, body, deferred, key=key)
         if self.refuses is not None:
             raise self.refuses
         self._resolve(ref, create=True)
@@ -220,7 +221,7 @@ class LocalPort:
         read: ReadLevel | None = None,
     ) -> Answer | None:
         if self.gathering.step is not None:
-            return await self.gathering.step.query(ref, op, args, body)
+            return await self.gathering.step.query(ref, op, args, body, key)
         await trio.lowlevel.checkpoint()
         if not self._resolve(ref, create=False):
             return None
@@ -295,6 +296,11 @@ class LocalPort:
             found.setdefault(self._partition(ref, key, None), []).append(at)
         return list(found.items())
 
+    def _locate(self, found: Resolved, key: bytes) -> tuple[SlotId, int]:
+        ref = self._resolved[found.primitive]
+        slot, _, partition = self._open(ref, self._partition(ref, key, None))
+        return slot, partition
+
     def clock_seconds(self) -> float:
         return 0.0
 
@@ -327,7 +333,9 @@ class LocalPort:
             raise Deleted(f"{ref.name!r} was deleted while it was read")
         if found.type != ref.type:
             raise TypeMismatch(f"{ref.name!r} exists as another type")
-        ref.resolve(Resolved(PrimitiveId(slot, found.revision), found.partitions, found.config))
+        resolved = Resolved(PrimitiveId(slot, found.revision), found.partitions, found.config)
+        ref.resolve(resolved)
+        self._resolved[resolved.primitive] = ref.fixed(resolved)
         return True
 
     def _partition(self, ref: Reference, key: bytes | None, partition: int | None) -> int:

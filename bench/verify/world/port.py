@@ -10,7 +10,7 @@ from quorate.bench.verify.world.tasks import Cancelled, Future
 from quorate.primitives.errors import Code, InvariantViolation, SessionLost
 from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import Cancellable, ReadLevel
-from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.watch import BUFFER_BYTES, StreamEvent, WatchPort
 from quorate.primitives.wire.ids import SlotId
 from quorate.primitives.wire.position import Position
@@ -19,7 +19,7 @@ from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.streams import SessionWatch
-from quorate.router.slots import partition_of_key, slot_of_partition
+from quorate.router.slots import locate, partition_of_key, slot_of_partition
 
 WITHDRAWAL_MS: Final = 1000
 """How long the cancellation of a call waits for its withdrawal."""
@@ -156,7 +156,7 @@ class SimPort:
         carry_on: bool = False,
     ) -> Answer:
         if self.gathering.step is not None:
-            return await self.gathering.step.command(ref, op, args, body, deferred)
+            return await self.gathering.step.command(ref, op, args, body, deferred, key=key)
         pause = Future()
         owner = self._owner
         call = owner.core.command(
@@ -202,7 +202,7 @@ class SimPort:
         read: ReadLevel | None = None,
     ) -> Answer | None:
         if self.gathering.step is not None:
-            return await self.gathering.step.query(ref, op, args, body)
+            return await self.gathering.step.query(ref, op, args, body, key)
         pause = Future()
         owner = self._owner
         call = owner.core.query(
@@ -267,6 +267,12 @@ class SimPort:
             number = partition_of_key(shard_map.salt, key, ref.spread) if ref.spread else 0
             found.setdefault(number, []).append(at)
         return sorted(found.items())
+
+    def _locate(self, found: Resolved, key: bytes) -> tuple[SlotId, int]:
+        shard_map = self._owner.core.shard_map
+        if shard_map is None:
+            raise InvariantViolation("a name was resolved without a shard map")
+        return locate(shard_map.salt, found.primitive, found.spread, key)
 
     def clock_seconds(self) -> float:
         return self._owner.now_ms() / 1000

@@ -22,7 +22,7 @@ from quorate.primitives.handles.handle import (
     Taking,
     check_revision,
 )
-from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -90,7 +90,7 @@ def _stood(codec: Codec, content: bytes) -> Candidate:
     return Candidate(number, session, codec.read(content[CANDIDATE.size :]))
 
 
-class Term(Held):
+class Term(Fence):
     """The leadership of this client, until it resigns, loses its lease or is deposed.
 
     ``async with term:`` runs a block and then resigns. The block is cancelled if the lease is lost, which
@@ -117,6 +117,9 @@ class Term(Held):
     async def resign(self) -> bool:
         """Ends the leadership; the same as :meth:`release`."""
         return await self.release()
+
+    async def _send_check(self) -> Answer:
+        return await self._port.command(self._ref, Op.CHECK, [self.token], carry_on=True)
 
     async def _send_release(self) -> Answer:
         return await self._port.command(self._ref, Op.RESIGN, [self.token], carry_on=True)

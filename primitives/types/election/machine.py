@@ -22,7 +22,7 @@ from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line,
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, PAGE_BYTES_MAX, PAGE_ROWS_MAX
-from quorate.primitives.wire.operations import Body, Bytes, Number, Operation, Operations, Space
+from quorate.primitives.wire.operations import CHECK, Body, Bytes, Number, Operation, Operations, Space
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64, Type
 
@@ -40,6 +40,7 @@ class Op:
     PROMOTE: Final = 5
     DEMOTE: Final = 6
     EVICT: Final = 7
+    CHECK: Final = 8
 
 
 class QueryOp:
@@ -185,6 +186,11 @@ def _resign(ctx: Context, state: _State, session: int, term: int) -> Result:
     return OK
 
 
+def _check(ctx: Context, term: int) -> Result:
+    state = _state(ctx)
+    return OK if state.session == ctx.session and state.term == term else CONDITION
+
+
 def _attend(ctx: Context, term: int) -> Result:
     state = _state(ctx)
     if state.session != ctx.session or state.term != term or not ctx.use():
@@ -320,6 +326,7 @@ class ElectionMachine(Machine):
                 doc="Removes the candidate; if it leads, its term ends",
                 answer="CONDITION: no such candidate",
             ),
+            Op.CHECK: CHECK,
         },
         {
             QueryOp.LEADER: Operation(
@@ -334,6 +341,7 @@ class ElectionMachine(Machine):
                 " id u64 and data",
             ),
         },
+        once=(Op.CAMPAIGN, Op.RESIGN, Op.ATTEND, Op.ANOINT, Op.PROMOTE, Op.DEMOTE, Op.EVICT),
         doc="""
         Terms are fencing tokens, like a lock's.
 
@@ -359,6 +367,8 @@ class ElectionMachine(Machine):
             return _resign(ctx, _state(ctx), ctx.session, args[0])
         if op == Op.ATTEND:
             return _attend(ctx, args[0])
+        if op == Op.CHECK:
+            return _check(ctx, args[0])
         return _ARRANGEMENTS[op](ctx, _state(ctx), args[0])
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:

@@ -25,7 +25,7 @@ from quorate.primitives.handles.handle import (
     ReadLevel,
     together,
 )
-from quorate.primitives.handles.holding import Acquirer, Held, Holder
+from quorate.primitives.handles.holding import Acquirer, Fence, Held, Holder
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
@@ -71,7 +71,7 @@ _ENTERED: Final[weakref.WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] =
 """By client: the tasks and threads that are in reentrant locks."""
 
 
-class Grant(Held):
+class Grant(Fence):
     """A lock that this client holds until it releases it or loses its lease.
 
     ``async with grant:`` runs a block and then releases the lock; see :class:`Lock`. A grant can be entered
@@ -88,6 +88,9 @@ class Grant(Held):
         super().__init__(port, ref, token, lease)
         self._entries: Final = entries
         self._number: Final = 0 if entries is None else entries.join()
+
+    async def _send_check(self) -> Answer:
+        return await self._port.command(self._ref, Op.CHECK, [self.token], carry_on=True)
 
     async def _send_release(self) -> Answer:
         if self._entries is not None:

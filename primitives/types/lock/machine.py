@@ -27,7 +27,7 @@ from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.limits import LOCK_IDLE_MS, TTL_MS_MAX
-from quorate.primitives.wire.operations import TOKEN, Boolean, Number, Operation, Operations, Space
+from quorate.primitives.wire.operations import CHECK, TOKEN, Boolean, Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
 
 
@@ -38,6 +38,7 @@ class Op:
     TRY_ACQUIRE: Final = 2
     RELEASE: Final = 3
     ACQUIRE_DELAYED: Final = 4
+    CHECK: Final = 5
 
 
 class QueryOp:
@@ -127,6 +128,11 @@ class Locks:
         ctx.unhold(session)
         self._pass_on(ctx, name, state, SLICE_WAITERS)
         return OK
+
+    def check(self, ctx: Context, name: bytes, token: int) -> Result:
+        """CONDITION unless the command's session holds the lock with that token."""
+        state = self._state(ctx, name)
+        return OK if state.session == ctx.session and state.token == token else _CONDITION
 
     def holder(self, view: View, name: bytes) -> tuple[int, int] | None:
         """Returns the holder's session number and token, or None."""
@@ -326,6 +332,7 @@ class LockMachine(Machine):
                 doc="If the session ends before the release, the lock stays closed for `delay` ms",
                 answer="as ACQUIRE, or as TRY_ACQUIRE if `wait` is false",
             ),
+            Op.CHECK: CHECK,
         },
         {
             QueryOp.HOLDER: Operation(
@@ -333,6 +340,7 @@ class LockMachine(Machine):
             ),
             QueryOp.WAITING: Operation("WAITING", answer="how many calls wait, u64"),
         },
+        once=(Op.ACQUIRE, Op.TRY_ACQUIRE, Op.RELEASE, Op.ACQUIRE_DELAYED),
         doc="""
         Tokens only grow. Whatever a lock protects can refuse a holder with a lower token than it has seen.
         """,
@@ -346,6 +354,8 @@ class LockMachine(Machine):
             if len(args) != 1 or type(args[0]) is not int:
                 return _BAD_TOKEN
             return _LOCKS.release(ctx, _NAME, ctx.session, args[0])
+        if op == Op.CHECK:
+            return _LOCKS.check(ctx, _NAME, args[0]) if CHECK.permits(args, body) else _BAD_TOKEN
         if op == Op.ACQUIRE_DELAYED:
             if len(args) != 2 or type(args[0]) is not bool or not within(args[1], 1, TTL_MS_MAX):
                 return BAD_ARGS

@@ -22,7 +22,7 @@ from quorate.primitives.handles.handle import (
     check_revision,
     partitioning,
 )
-from quorate.primitives.handles.holding import Acquirer, BoundEntries, Held, Holder
+from quorate.primitives.handles.holding import Acquirer, BoundEntries, Fence, Holder
 from quorate.primitives.handles.many import (
     Walk,
     encode_all,
@@ -566,7 +566,7 @@ class Map(KeyedHandle[V]):
         return Walk(self._port, self._ref, QueryOp.PAGE, made, values=values, read=read or self._read)
 
 
-class KeyGrant(Held):
+class KeyGrant(Fence):
     """The lock of a key that this client holds; see :class:`~quorate.Grant`."""
 
     WHAT = "a lock of the map"
@@ -576,6 +576,11 @@ class KeyGrant(Held):
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, key: bytes) -> None:
         super().__init__(port, ref, token, lease)
         self._key: Final = key
+
+    async def _send_check(self) -> Answer:
+        return await self._port.command(
+            self._ref, Op.CHECK, [self._key, self.token], key=self._key, carry_on=True
+        )
 
     async def _send_release(self) -> Answer:
         return await self._port.command(

@@ -36,6 +36,7 @@ from quorate.primitives.wire.limits import (
     VALUE_BYTES_MAX,
 )
 from quorate.primitives.wire.operations import (
+    CHECK,
     CLEAR,
     INTEGER,
     KEY,
@@ -71,6 +72,7 @@ class Op:
     UNLOCK: Final = 8
     SET_TTL: Final = 9
     ADD_ONCE: Final = 10
+    CHECK: Final = 11
 
 
 class Flag:
@@ -283,6 +285,12 @@ def _unlock(ctx: Context, args: list[Any], body: bytes) -> Result:
     return _LOCKS.release(ctx, args[0], ctx.session, args[1]) if is_key(args[0]) else BAD_KEY
 
 
+def _check(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 2 or not within(args[1], 0, INT_MAX):
+        return BAD_ARGS
+    return _LOCKS.check(ctx, args[0], args[1]) if is_key(args[0]) else BAD_KEY
+
+
 _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.REMOVE: _remove,
     Op.COMPARE_AND_SET: _compare_and_set,
@@ -293,6 +301,7 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.UNLOCK: _unlock,
     Op.SET_TTL: _set_ttl,
     Op.ADD_ONCE: _add_once,
+    Op.CHECK: _check,
 }
 
 
@@ -398,6 +407,15 @@ class MapMachine(Machine):
                 doc="Adds 1 unless the entry has counted the member, which is encoded like a key",
                 answer="1 if it is new, else 0, u8; then the number, as a value. CONDITION: the value is no"
                 " integer",
+            ),
+            Op.CHECK: Operation(
+                "CHECK",
+                WANTED_KEY,
+                TOKEN,
+                space=CHECK.space,
+                level=CHECK.level,
+                doc=CHECK.doc,
+                answer=CHECK.answer,
             ),
         },
         {

@@ -9,7 +9,7 @@ from typing import Final
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.callers import OpenBlocks
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, LeaseState, ReadLevel
-from quorate.primitives.handles.holding import Acquirer, Held
+from quorate.primitives.handles.holding import Acquirer, Fence
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
@@ -18,7 +18,7 @@ from quorate.primitives.types.read_write_lock.machine import ALL, Op, QueryOp, R
 from quorate.primitives.wire.records import U64, Answer
 
 
-class ReadGrant(Held):
+class ReadGrant(Fence):
     """A lock that this client holds for reading, until it releases it or loses its lease.
 
     ``async with grant:`` runs a block and then releases the lock; see :class:`ReadWriteLock`. A grant can be
@@ -28,6 +28,9 @@ class ReadGrant(Held):
     WHAT = "the lock"
 
     __slots__ = ()
+
+    async def _send_check(self) -> Answer:
+        return await self._port.command(self._ref, Op.CHECK, [self.token], carry_on=True)
 
     async def _send_release(self) -> Answer:
         return await self._port.command(self._ref, Op.RELEASE, [self.token], carry_on=True)
@@ -46,7 +49,8 @@ class WriteGrant(ReadGrant):
         """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
         Returns False if it was already lost or released.
 
-        The token stays the same. If the call is cancelled, the downgrade continues in the background.
+        The token stays the same, and ``check`` still passes. If the call is cancelled, the downgrade
+        continues in the background.
         """
         if self.state not in (LeaseState.CONNECTED, LeaseState.SUSPENDED):
             return False

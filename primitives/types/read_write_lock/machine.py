@@ -11,7 +11,7 @@ from quorate.primitives.replicated.machine import Context, Machine, Result, View
 from quorate.primitives.replicated.permits import PAGE, Permits
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.limits import LOCK_IDLE_MS
-from quorate.primitives.wire.operations import TOKEN, Boolean, Operation, Operations, Space
+from quorate.primitives.wire.operations import CHECK, TOKEN, Boolean, Operation, Operations, Space
 
 
 class Op:
@@ -21,6 +21,7 @@ class Op:
     WRITE: Final = 2
     RELEASE: Final = 3
     DOWNGRADE: Final = 4
+    CHECK: Final = 5
 
 
 class QueryOp:
@@ -68,6 +69,7 @@ class ReadWriteLockMachine(Machine):
                 doc="It is a grant for reading from now on",
                 answer="CONDITION: as for RELEASE",
             ),
+            Op.CHECK: CHECK,
         },
         {
             QueryOp.PAGE: Operation(
@@ -79,11 +81,12 @@ class ReadWriteLockMachine(Machine):
             )
         },
         level=LEVEL_OF_MORE_TYPES,
+        once=(Op.READ, Op.WRITE, Op.RELEASE, Op.DOWNGRADE),
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
-        if not Op.READ <= op <= Op.DOWNGRADE:
+        if not Op.READ <= op <= Op.CHECK:
             return bad_op(self.NAME)
         if body or len(args) != 1:
             return BAD_ARGS
@@ -93,6 +96,8 @@ class ReadWriteLockMachine(Machine):
             return _PERMITS.acquire(ctx, ALL if op == Op.WRITE else 1, wait=args[0])
         if type(args[0]) is not int:
             return BAD_ARGS
+        if op == Op.CHECK:
+            return _PERMITS.check(ctx, args[0])
         return _PERMITS.release(ctx, ctx.session, args[0], keep=1 if op == Op.DOWNGRADE else 0)
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 from quorate.primitives.errors import Code, ConfigMismatch, QuorateError
 from quorate.primitives.handles.callers import OpenBlocks
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, ReadLevel, check_int64
-from quorate.primitives.handles.holding import Acquirer, Held
+from quorate.primitives.handles.holding import Acquirer, Fence
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
@@ -24,7 +24,7 @@ class TooFewPermits(QuorateError):
     """The semaphore has fewer permits in all than the call asks for. Ask for fewer, or resize it."""
 
 
-class Permit(Held):
+class Permit(Fence):
     """Permits that this client holds until it releases them or loses its lease.
 
     ``async with permit:`` runs a block and then releases them; see :class:`Semaphore`. A permit can be
@@ -39,6 +39,9 @@ class Permit(Held):
         super().__init__(port, ref, token, lease)
         self.count: Final = count
         """The number of permits."""
+
+    async def _send_check(self) -> Answer:
+        return await self._port.command(self._ref, Op.CHECK, [self.token], carry_on=True)
 
     async def _send_release(self) -> Answer:
         return await self._port.command(self._ref, Op.RELEASE, [self.token], carry_on=True)

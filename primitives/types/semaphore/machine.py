@@ -12,7 +12,7 @@ from quorate.primitives.replicated.machine import OK, Context, Machine, Result, 
 from quorate.primitives.replicated.permits import PAGE, Permits
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.limits import INT_MAX
-from quorate.primitives.wire.operations import TOKEN, Number, Operation, Operations, Space
+from quorate.primitives.wire.operations import CHECK, TOKEN, Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
 
 
@@ -23,6 +23,7 @@ class Op:
     TRY_ACQUIRE: Final = 2
     RELEASE: Final = 3
     RESIZE: Final = 4
+    CHECK: Final = 5
 
 
 class QueryOp:
@@ -69,6 +70,7 @@ class SemaphoreMachine(Machine):
             Op.RESIZE: Operation(
                 "RESIZE", PERMITS, space=Space.NEEDED, doc="Sets the total number of permits"
             ),
+            Op.CHECK: CHECK,
         },
         {
             QueryOp.STATE: Operation(
@@ -83,6 +85,7 @@ class SemaphoreMachine(Machine):
         },
         has_capacity=True,
         level=LEVEL_OF_MORE_TYPES,
+        once=(Op.ACQUIRE, Op.TRY_ACQUIRE, Op.RELEASE, Op.RESIZE),
         doc="""
         The **configuration** is the initial number of permits, u64. If it is empty, that is 1.
         """,
@@ -90,12 +93,14 @@ class SemaphoreMachine(Machine):
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
-        if not Op.ACQUIRE <= op <= Op.RESIZE:
+        if not Op.ACQUIRE <= op <= Op.CHECK:
             return bad_op(self.NAME)
         if body or len(args) != 1 or type(args[0]) is not int:
             return BAD_ARGS
         if op == Op.RELEASE:
             return _PERMITS.release(ctx, ctx.session, args[0])
+        if op == Op.CHECK:
+            return _PERMITS.check(ctx, args[0])
         if not within(args[0], 1, PERMITS_MAX):
             return BAD_ARGS
         if op == Op.RESIZE:

@@ -764,6 +764,22 @@ func (h *KeyGrant) Step() KeyGrantSteps {
 	return KeyGrantSteps{h.handle}
 }
 
+var methodKeyGrant_Check = method{path: "/quorate.v1.KeyGrantService/Check"}
+
+// Check is [KeyGrant.Check] as a step.
+func (h KeyGrantSteps) Check() *Step[bool] {
+	s := newStep(&h.handle, &methodKeyGrant_Check, nil, getBool)
+	return s
+}
+
+// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+//
+// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
+// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+func (h *KeyGrant) Check(ctx context.Context) (bool, error) {
+	return h.Step().Check().run(ctx)
+}
+
 var methodKeyGrant_Release = method{path: "/quorate.v1.KeyGrantService/Release", ends: true}
 
 // Release is [KeyGrant.Release] as a step.
@@ -1094,6 +1110,22 @@ type GrantSteps struct{ handle }
 // Step gives the methods as steps for [Client.Transact].
 func (h *Grant) Step() GrantSteps {
 	return GrantSteps{h.handle}
+}
+
+var methodGrant_Check = method{path: "/quorate.v1.GrantService/Check"}
+
+// Check is [Grant.Check] as a step.
+func (h GrantSteps) Check() *Step[bool] {
+	s := newStep(&h.handle, &methodGrant_Check, nil, getBool)
+	return s
+}
+
+// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+//
+// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
+// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+func (h *Grant) Check(ctx context.Context) (bool, error) {
+	return h.Step().Check().run(ctx)
 }
 
 var methodGrant_Release = method{path: "/quorate.v1.GrantService/Release", ends: true}
@@ -1996,6 +2028,22 @@ func (h *Term) Resign(ctx context.Context) (bool, error) {
 	return h.Step().Resign().run(ctx)
 }
 
+var methodTerm_Check = method{path: "/quorate.v1.TermService/Check"}
+
+// Check is [Term.Check] as a step.
+func (h TermSteps) Check() *Step[bool] {
+	s := newStep(&h.handle, &methodTerm_Check, nil, getBool)
+	return s
+}
+
+// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+//
+// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
+// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+func (h *Term) Check(ctx context.Context) (bool, error) {
+	return h.Step().Check().run(ctx)
+}
+
 var methodTerm_Release = method{path: "/quorate.v1.TermService/Release", ends: true}
 
 // Release is [Term.Release] as a step.
@@ -2876,6 +2924,22 @@ func (h *Permit) Step() PermitSteps {
 	return PermitSteps{h.handle}
 }
 
+var methodPermit_Check = method{path: "/quorate.v1.PermitService/Check"}
+
+// Check is [Permit.Check] as a step.
+func (h PermitSteps) Check() *Step[bool] {
+	s := newStep(&h.handle, &methodPermit_Check, nil, getBool)
+	return s
+}
+
+// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+//
+// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
+// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+func (h *Permit) Check(ctx context.Context) (bool, error) {
+	return h.Step().Check().run(ctx)
+}
+
 var methodPermit_Release = method{path: "/quorate.v1.PermitService/Release", ends: true}
 
 // Release is [Permit.Release] as a step.
@@ -3029,6 +3093,22 @@ func (h *ReadGrant) Step() ReadGrantSteps {
 	return ReadGrantSteps{h.handle}
 }
 
+var methodReadGrant_Check = method{path: "/quorate.v1.ReadGrantService/Check"}
+
+// Check is [ReadGrant.Check] as a step.
+func (h ReadGrantSteps) Check() *Step[bool] {
+	s := newStep(&h.handle, &methodReadGrant_Check, nil, getBool)
+	return s
+}
+
+// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+//
+// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
+// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+func (h *ReadGrant) Check(ctx context.Context) (bool, error) {
+	return h.Step().Check().run(ctx)
+}
+
 var methodReadGrant_Release = method{path: "/quorate.v1.ReadGrantService/Release", ends: true}
 
 // Release is [ReadGrant.Release] as a step.
@@ -3115,9 +3195,26 @@ func (h WriteGrantSteps) Downgrade() *Step[bool] {
 // Downgrade keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
 // Returns false if it was already lost or released.
 //
-// The token stays the same. If the call is cancelled, the downgrade continues in the background.
+// The token stays the same, and Check still passes. If the call is cancelled, the downgrade continues in the
+// background.
 func (h *WriteGrant) Downgrade(ctx context.Context) (bool, error) {
 	return h.Step().Downgrade().run(ctx)
+}
+
+var methodWriteGrant_Check = method{path: "/quorate.v1.WriteGrantService/Check"}
+
+// Check is [WriteGrant.Check] as a step.
+func (h WriteGrantSteps) Check() *Step[bool] {
+	s := newStep(&h.handle, &methodWriteGrant_Check, nil, getBool)
+	return s
+}
+
+// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+//
+// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
+// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+func (h *WriteGrant) Check(ctx context.Context) (bool, error) {
+	return h.Step().Check().run(ctx)
 }
 
 var methodWriteGrant_Release = method{path: "/quorate.v1.WriteGrantService/Release", ends: true}

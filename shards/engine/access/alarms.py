@@ -12,9 +12,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.types.etcd.machine import EtcdMachine, Op
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE
-from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.primitives.wire.records import TYPE_AT, BadRecord, Kind, Type, decode_batch, decode_command
-from quorate.primitives.wire.transaction_records import PartKind, decode_parts
+from quorate.primitives.wire.transaction_records import PartKind, decode_parts, primitive_of
 from quorate.shards.engine.access.audit import Audit, Caller, Outcome
 
 ETCD: Final[int] = EtcdMachine.TYPE
@@ -63,7 +62,7 @@ def _changes(record: bytes) -> list[AlarmChange]:
         if command.type == ETCD:
             return [AlarmChange(command.primitive.to_bytes(), command.args)]
         return [
-            AlarmChange(PrimitiveId(command.slot, Revision(part.created)).to_bytes(), part.args)
+            AlarmChange(primitive_of(command, part).to_bytes(), part.args)
             for part in decode_parts(command.body)
             if part.type == ETCD and part.op == ALARM and part.kind != PartKind.QUERY
         ]

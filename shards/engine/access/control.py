@@ -50,7 +50,7 @@ from quorate.primitives.wire.records import (
     encode_query,
 )
 from quorate.primitives.wire.together import shown_name
-from quorate.primitives.wire.transaction_records import PartKind, decode_parts
+from quorate.primitives.wire.transaction_records import PartKind, decode_parts, primitive_of
 from quorate.router.wire.connection import encode_refused
 from quorate.router.wire.watchframes import WatchRequest
 from quorate.shards.engine.access.alarms import ALARM, ETCD, alarm_changes, audit_change
@@ -420,7 +420,7 @@ class AccessControl:
         """Checks each call of a transaction, up to the first one that is refused or has to wait."""
         for part in decode_parts(request.body):
             is_query = part.kind == PartKind.QUERY
-            id = PrimitiveId(request.slot, Revision(part.created)).to_bytes()
+            id = primitive_of(request, part).to_bytes()
             needed, operation = Right.READ if is_query else Right.WRITE, (part.type, part.op, is_query)
             if waiting.guard.rights.get(id, 0) < needed and not self._primitive(
                 id, needed, operation, waiting, has_asked=has_asked

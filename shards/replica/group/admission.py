@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.requests import NAMES, OPERATIONS, check_level, command, query
-from quorate.primitives.levels import LEVEL
+from quorate.primitives.host.requests import NAMES, OPERATIONS, check_level, command, query, upgrade_needed
+from quorate.primitives.levels import LEVEL, LEVEL_OF_FENCING
 from quorate.primitives.registry import machines
 from quorate.primitives.replicated.entries import HEADER
 from quorate.primitives.replicated.sorted_entries import APPEND_ELEMENT, APPEND_ENTRY, numbered
@@ -170,6 +170,8 @@ def _check_transaction(request: Command, table: PartitionTable) -> None:
         parts = decode_parts(request.body)
     except BadRecord as error:
         raise Refused(Code.BAD_REQUEST, str(error)) from None
+    if table.level < LEVEL_OF_FENCING and parts[0].partition is not None:
+        raise upgrade_needed("a primitive with partitions", LEVEL_OF_FENCING, table.level)
     for at, part in enumerate(parts):
         try:
             if part.type <= Type.SYSTEM:

@@ -51,7 +51,7 @@ from quorate.shards.replica.group.admission import (
 from quorate.shards.replica.group.applying import Applying
 from quorate.shards.replica.group.expected_values import ExpectedValues, must_compare
 from quorate.shards.replica.group.leadership import Leadership
-from quorate.shards.replica.group.opening import PartitionLookup
+from quorate.shards.replica.group.opening import PartitionLookup, addressed
 from quorate.shards.replica.group.proposals import Proposals, session_of
 from quorate.shards.replica.group.reads import Reads
 from quorate.shards.replica.group.undelivered import calls_in, takes_element
@@ -189,7 +189,7 @@ class Intake:
             self._park(origin, data, slot, outbox)
         elif self.openings.are_needed(self._applier, command):
             self._park(origin, data, slot, outbox)
-            self._look_up(command)
+            self._look_up(addressed(command))
         else:
             self.has_expected_values = self.has_expected_values or must_compare(command)
             self.propose(data, command, origin, outbox)

@@ -13,8 +13,10 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.wire.ids import SLOTS, PrimitiveId
 from quorate.primitives.wire.records import Command, CommandBatch, Query, Type
+from quorate.primitives.wire.transaction_records import as_command, decode_parts, names_partition
 from quorate.shards.replica.group.held import drop_ended
 from quorate.shards.replica.interfaces.requests import Origin
 
@@ -32,6 +34,14 @@ class PartitionLookup(NamedTuple):
     partition: int
     asked: int
     """This group's revision at the lookup."""
+
+
+def addressed(asked: Command | CommandBatch | Query) -> Command | CommandBatch | Query:
+    """The first call of a transaction on a partition, or else the request itself. Raises BadRecord."""
+    is_transaction = asked.type == Type.CATALOG and asked.op == CatalogOp.TRANSACT
+    if is_transaction and isinstance(asked, Command) and names_partition(asked.body):
+        return as_command(asked, decode_parts(asked.body)[0])
+    return asked
 
 
 class Openings:
@@ -57,7 +67,11 @@ class Openings:
 
     def are_needed(self, applier: Applier, asked: Command | CommandBatch | Query) -> bool:
         """Whether a request is for a partition that is not open here, and not known to be deleted."""
-        if asked.type <= Type.SYSTEM or applier.knows(asked.slot, asked.primitive, asked.partition):
+        if asked.type <= Type.SYSTEM:
+            asked = addressed(asked)
+            if asked.type <= Type.SYSTEM:
+                return False
+        if applier.knows(asked.slot, asked.primitive, asked.partition):
             return False
         return not self.is_gone(asked.slot, asked.primitive, asked.partition)
 

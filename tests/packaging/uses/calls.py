@@ -302,6 +302,7 @@ async def locks(
     async with shared.read():
         print([holder async for holder in shared.holders()])
     writing: quorate.WriteGrant = await shared.write().acquire()
+    assert_type(await writing.check(), bool)
     await writing.downgrade()
     await permits.resize(2)
     print(await permits.acquire(2), await permits.try_acquire(), await permits.available())

@@ -255,7 +255,7 @@ async def test_steps_that_cannot_be_one_transaction_are_refused_with_the_remedy(
     with pytest.raises(ValueError, match="an earlier call changes the same primitive"):
         await shop.transact(add, *[(shop.semaphore("s", permits=2).try_acquire,)] * 2)
     with pytest.raises(ValueError, match="spread over partitions"):
-        await client.transact((client.map("spread").put, "a", 1))
+        await client.transact((client.map("spread").put, "a", 1), (client.map("spread").put, "b", 1))
     with pytest.raises(quorate.TooLarge, match="65 steps"):
         await shop.transact(*[add] * 65)
     with pytest.raises(ValueError, match="have no partitions"):

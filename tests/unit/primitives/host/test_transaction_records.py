@@ -79,7 +79,7 @@ def test_each_command_does_in_a_transaction_what_it_does_alone_or_says_why_not(t
         if answer.code != Code.OK:
             assert expected.code == answer.result[1] or expected.code == Code.OK  # See code_in_transaction.
             return
-        assert decode_outcomes(answer.result) == [(0, expected.code, expected.result)]
+        assert decode_outcomes(answer.result) == [(0, expected.code, expected.result, None)]
         assert within.rows() == alone.rows()
 
 

@@ -31,6 +31,19 @@ public final class Permit extends Held {
     }
 
     /**
+     * Asks the cluster whether it is still held. Returns false if it is lost or released.
+     *
+     * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+     * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+     * feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean check(Option... options) {
+        return step().check(options).call();
+    }
+
+    /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
@@ -53,6 +66,19 @@ public final class Permit extends Held {
      */
     public final class Async {
         private Async() {}
+
+        /**
+         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         *
+         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+         * feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> check(Option... options) {
+            return step().check(options).start();
+        }
 
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
@@ -78,6 +104,21 @@ public final class Permit extends Held {
      */
     public final class Steps {
         private Steps() {}
+
+        /**
+         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         *
+         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+         * feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> check(Option... options) {
+            return new Request(target, "/quorate.v1.PermitService/Check", Request.Mode.WRITE, options)
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
 
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.

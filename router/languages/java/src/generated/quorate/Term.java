@@ -40,6 +40,19 @@ public final class Term extends Held {
     }
 
     /**
+     * Asks the cluster whether it is still held. Returns false if it is lost or released.
+     *
+     * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+     * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+     * feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean check(Option... options) {
+        return step().check(options).call();
+    }
+
+    /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
@@ -70,6 +83,19 @@ public final class Term extends Held {
          */
         public CompletableFuture<Boolean> resign(Option... options) {
             return step().resign(options).bounded().start();
+        }
+
+        /**
+         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         *
+         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+         * feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> check(Option... options) {
+            return step().check(options).start();
         }
 
         /**
@@ -105,6 +131,21 @@ public final class Term extends Held {
         public Step<Boolean> resign(Option... options) {
             return new Request(target, "/quorate.v1.TermService/Resign", Request.Mode.WRITE, options)
                 .ends(List.of(Term.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         *
+         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+         * feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> check(Option... options) {
+            return new Request(target, "/quorate.v1.TermService/Check", Request.Mode.WRITE, options)
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
         }

@@ -27,12 +27,26 @@ public final class WriteGrant extends Held {
      * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
      * Returns false if it was already lost or released.
      *
-     * <p>The token stays the same. If the call is cancelled, the downgrade continues in the background.
+     * <p>The token stays the same, and <code>check</code> still passes. If the call is cancelled, the
+     * downgrade continues in the background.
      *
      * @param options <code>timeout</code>
      */
     public boolean downgrade(Option... options) {
         return step().downgrade(options).call();
+    }
+
+    /**
+     * Asks the cluster whether it is still held. Returns false if it is lost or released.
+     *
+     * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+     * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+     * feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean check(Option... options) {
+        return step().check(options).call();
     }
 
     /**
@@ -63,12 +77,26 @@ public final class WriteGrant extends Held {
          * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
          * Returns false if it was already lost or released.
          *
-         * <p>The token stays the same. If the call is cancelled, the downgrade continues in the background.
+         * <p>The token stays the same, and <code>check</code> still passes. If the call is cancelled, the
+         * downgrade continues in the background.
          *
          * @param options <code>timeout</code>
          */
         public CompletableFuture<Boolean> downgrade(Option... options) {
             return step().downgrade(options).start();
+        }
+
+        /**
+         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         *
+         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+         * feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> check(Option... options) {
+            return step().check(options).start();
         }
 
         /**
@@ -100,12 +128,28 @@ public final class WriteGrant extends Held {
          * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
          * Returns false if it was already lost or released.
          *
-         * <p>The token stays the same. If the call is cancelled, the downgrade continues in the background.
+         * <p>The token stays the same, and <code>check</code> still passes. If the call is cancelled, the
+         * downgrade continues in the background.
          *
          * @param options <code>timeout</code>
          */
         public Step<Boolean> downgrade(Option... options) {
             return new Request(target, "/quorate.v1.WriteGrantService/Downgrade", Request.Mode.WRITE, options)
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         *
+         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
+         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
+         * feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> check(Option... options) {
+            return new Request(target, "/quorate.v1.WriteGrantService/Check", Request.Mode.WRITE, options)
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
         }
