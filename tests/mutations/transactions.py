@@ -10,13 +10,14 @@ from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instance
+from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.replicated.machine import Result
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.ids import Revision, SlotId
 from quorate.primitives.wire.records import Command, Type
 from quorate.primitives.wire.together import SEPARATOR
-from quorate.primitives.wire.transaction_records import Part, PartKind, decode_parts
+from quorate.primitives.wire.transaction_records import Part, PartKind, decode_parts, operation_of
 from quorate.router import slots
 from tests.mutations.registry import Patch, mutation, swap
 
@@ -179,3 +180,21 @@ def _names_lie_apart(patch: Patch) -> None:
         return slot_of_name(salt, namespace, name.replace(SEPARATOR, "/"))
 
     swap(patch, slots, "slot_of_name", apart)
+
+
+@mutation(
+    "lost-grant-passes-its-check",
+    "A transaction goes on after the check of a grant that is lost.",
+    rule="a fenced write takes effect only while its grant is held",
+    suites=("fencing",),
+)
+def _lost_grant_passes(patch: Patch) -> None:
+    call = Transactions._call
+
+    def blind(self: Transactions, context: HostContext, slot: int, part: Part, *rest: Any) -> Result:
+        code, result = call(self, context, slot, part, *rest)
+        operation = operation_of(OPERATIONS[part.type], part)
+        is_lost = code == Code.CONDITION and operation is not None and operation.name == "CHECK"
+        return Code.OK if is_lost else code, result
+
+    patch.setattr(Transactions, "_call", blind)

@@ -33,6 +33,7 @@ TIMED: Final = frozenset(
         "barrier",
         "kv-lease",
         "etcd-lease",
+        "fencing",
     }
 )
 """Workloads whose checks rely on clocks. They cannot run with clocks that jump."""

@@ -1,7 +1,7 @@
 """An election: a lock whose holder leads, and whose tokens are terms.
 
 Operations: ``campaign([data])`` → term, ``resign(term)``, ``leader()`` → null or an object with ``term``,
-``expire(term)``.
+``check(term)``, ``expire(term)``.
 
 These select the staged model: ``leadership()``; ``anoint(c)``, ``promote(c)``, ``demote(c)`` and
 ``evict(c)``, where ``c`` is an object with ``data``; ``attend(term)``, a block of the term → true, or null if
@@ -28,6 +28,7 @@ KIND: Final = Kind(
         "campaign": Shape(0, 1),
         "resign": Shape(1, 1),
         "leader": Shape(0, 0, True),
+        "check": Shape(1, 1, True),
         "expire": Shape(1, 1),
         **_PLAIN,
     },

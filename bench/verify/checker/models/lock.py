@@ -1,7 +1,8 @@
 """The model of locks and elections.
 
 Operations of a lock: ``acquire()`` → token, ``try_acquire()`` → token or null, ``release(token)``,
-``holder()`` → null or an object with ``token``, ``expire(token)``.
+``holder()`` → null or an object with ``token``, ``check(token)``, ``expire(token)``. Record a fenced
+transaction as a ``check``, whose result says whether it took effect.
 
 There is one holder at a time, and tokens grow. When a lease may be lost, record a call ``expire`` that never
 ends and begins at the earliest time of the loss. From then on the grant may end at any time, and ``release``
@@ -15,12 +16,23 @@ It does not check the length of a lock's delay.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, ClassVar, Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, Step, number, truth
+from quorate.bench.verify.checker.moves import (
+    BadResult,
+    Effect,
+    Model,
+    State,
+    States,
+    Step,
+    looks,
+    number,
+    truth,
+)
 from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
 from quorate.bench.verify.checker.staged import StagedModel, shown, token_of
 
@@ -53,6 +65,12 @@ class GrantsModel(Model):
         not ask the cluster, where the grant may still exist."""
         return self._expiries.get(token, call.end_line or 0) < (call.end_line or 0)
 
+    def _check(self, call: Call, holds: Callable[[State, int], bool]) -> Effect:
+        """A check passes only while the grant is held. It fails only if that has ended, or may be lost."""
+        token, has_passed = number(call, call.args[0], "the token"), truth(call)
+        is_excused = not has_passed and self._may_be_lost(token, call)
+        return looks(lambda state: is_excused or holds(state, token) == has_passed)
+
 
 class LockModel(GrantsModel):
     """One holder at a time, with growing tokens. A state is (token, last token, loose).
@@ -70,6 +88,8 @@ class LockModel(GrantsModel):
                 return self._acquire(call)
             case "release" | "resign":
                 return self._release(call)
+            case "check":
+                return self._check(call, lambda state, token: state[0] == token)
             case "expire":
                 return Effect(_ends(number(call, call.args[0], "the token")))
             case _:
@@ -229,6 +249,7 @@ KIND: Final = Kind(
         "try_acquire": Shape(0, 0),
         "release": Shape(1, 1),
         "holder": Shape(0, 0, True),
+        "check": Shape(1, 1, True),
         "expire": Shape(1, 1),
         **_PLAIN,
     },

@@ -1,7 +1,8 @@
 """A read-write lock: a reader holds one of many permits, and the writer all of them.
 
 Operations: ``read()`` and ``write()`` → token, ``try_read()`` and ``try_write()`` → token or null,
-``downgrade(token)``, ``release(token)``, ``expire(token)``; for short histories also ``holders()``.
+``downgrade(token)``, ``release(token)``, ``check(token)``, ``expire(token)``; for short histories also
+``holders()``.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ KIND: Final = Kind(
         "downgrade": Shape(1, 1),
         "release": Shape(1, 1),
         "holders": Shape(0, 0, True),
+        "check": Shape(1, 1, True),
         "expire": Shape(1, 1),
     },
     model=lambda calls: ReadWriteModel(calls, ALL),

@@ -1,8 +1,9 @@
 """The model of semaphores, and of read-write locks, whose writer holds all permits.
 
 Operations of a semaphore: ``acquire([n])`` → token, ``try_acquire([n])`` → token or null, ``release(token)``,
-``resize(n)``, ``available()``, ``counts()``, ``expire(token)``; for short histories also ``holders()``. If it
-was created with a number of permits other than 1, its calls have that number in a field ``permits``.
+``resize(n)``, ``available()``, ``counts()``, ``check(token)``, ``expire(token)``; for short histories also
+``holders()``. If it was created with a number of permits other than 1, its calls have that number in a field
+``permits``.
 
 Tokens are like those of a lock. No more permits are held than exist.
 """
@@ -56,6 +57,8 @@ class PermitsModel(GrantsModel):
                 return self._acquire(call, number(call, call.args[0], "permits") if call.args else 1)
             case "release" | "downgrade":
                 return self._release(call, 1 if call.op == "downgrade" else 0)
+            case "check":
+                return self._check(call, lambda state, token: state.permits(token) > 0)
             case "expire":
                 return Effect(_keeps(number(call, call.args[0], "the token"), 0))
             case "resize":
@@ -170,6 +173,7 @@ KIND: Final = Kind(
         "available": Shape(0, 0, True),
         "counts": Shape(0, 0, True),
         "holders": Shape(0, 0, True),
+        "check": Shape(1, 1, True),
         "expire": Shape(1, 1),
     },
     model=_semaphore,

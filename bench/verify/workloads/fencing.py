@@ -1,0 +1,116 @@
+"""Holders of each kind of grant, which write to a map in fenced transactions."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.recording import RecordingClient
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.handles.holding import Fence
+from quorate.primitives.handles.steps import NotApplied, Step
+from quorate.primitives.types.map.handle import Map
+from quorate.router.client.openers import Openers
+from quorate.router.client.together import Together
+
+WAIT_MS: Final = 1000
+WORK_MS: Final = (0, 50, 400, 400)
+"""Between a holder's read and its write. Most faults of a client begin in that time."""
+
+
+class _Guard(NamedTuple):
+    """Something that one client holds at a time, and the entry that it protects."""
+
+    kind: str
+    op: str
+    acquire: Callable[[], Awaitable[Fence]]
+    data: Map[Any]
+    key: str
+
+
+class FencingWorkload(Workload):
+    """Each holder reads an entry, works, and replaces the entry in a transaction with its grant's check.
+
+    The history has each transaction as a ``check`` of the grant, so the checker finds one that took effect
+    without the grant. The workload finds lost updates, and refused writes that took effect.
+    """
+
+    NAME = "fencing"
+    IS_RECORDED = True
+    IS_DRAWN = False
+
+    def __init__(self, name: str = "fencing") -> None:
+        super().__init__(name)
+        self.counts: Final[Counter[str]] = Counter()
+        """How many transactions were ``written``, and how many ``refused``."""
+        self._refused: Final[set[str]] = set()
+        self._read: Final[set[str | None]] = set()
+        self._overwritten: Final[list[str]] = []
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        guard = runtime.random.choice(self._guards(client))
+        acquire = partial(self._record, client, guard, guard.op, [], guard.acquire)
+        grant = await attempt(runtime, WAIT_MS, acquire)
+        if grant is not None:
+            await attempt(runtime, None, partial(self._update, client, runtime, guard, grant))
+            with suppress(QuorateError):
+                await grant.release()
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        for guard in self._guards(client):
+            self._read.add(await guard.data.get(guard.key))
+        if self._overwritten:
+            raise HistoryViolation(f"{self.name}: holders replaced values unread: {self._overwritten}")
+        if stored := self._refused & self._read:
+            raise HistoryViolation(f"{self.name}: refused writes took effect: {sorted(stored)}")
+
+    def _guards(self, client: Openers) -> list[_Guard]:
+        shop = Together(client, self.name)
+        data, spread = shop.map("data"), client.map(f"{self.name} map")
+        ordered = client.sorted_map(f"{self.name} sorted map", partitions=3)
+        return [
+            _Guard("lock", "acquire", shop.lock("lock").acquire, data, "lock"),
+            _Guard("semaphore", "acquire", shop.semaphore("permit").acquire, data, "permit"),
+            _Guard(
+                "read_write_lock", "write", shop.read_write_lock("writer").write().acquire, data, "writer"
+            ),
+            _Guard("election", "campaign", partial(shop.election("leader").stand, "me"), data, "leader"),
+            _Guard("lock", "acquire", spread.lock("key").acquire, spread, "key"),
+            _Guard("lock", "acquire", ordered.lock("sorted key").acquire, ordered, "sorted key"),
+        ]
+
+    async def _update(self, client: Openers, runtime: Runtime, guard: _Guard, grant: Fence) -> None:
+        old, new = await guard.data.get(guard.key), f"{guard.key} {grant.token}"
+        self._read.add(old)
+        await runtime.sleep_ms(runtime.random.choice(WORK_MS))
+
+        async def write() -> bool:
+            # The worst pause begins just after the client has looked at its lease. So this step does not
+            # look, and only the cluster can refuse it.
+            check: Step[Any] = Step(grant, grant._send_check, (), {})
+            try:
+                _, found, _ = await client.transact(
+                    check, (guard.data.get, guard.key), (guard.data.put, guard.key, new)
+                )
+            except NotApplied:
+                self._refused.add(new)
+                return False
+            if found != old:
+                self._overwritten.append(found)
+            return True
+
+        is_written = await self._record(client, guard, "check", [grant.token], write)
+        self.counts["written" if is_written else "refused"] += 1
+
+    async def _record(
+        self, client: Openers, guard: _Guard, op: str, args: list[Any], call: Callable[[], Awaitable[Any]]
+    ) -> Any:
+        if isinstance(client, RecordingClient):
+            return await client.record(guard.kind, f"{self.name}/{guard.key}", op, args, call)
+        return await call()
