@@ -15,6 +15,8 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.records import Answer
 
 T = TypeVar("T")
+Request = tuple[list[Any], bytes]
+"""The arguments and the body of a command."""
 
 
 class GatheredStep(Protocol):
@@ -32,6 +34,10 @@ class GatheredStep(Protocol):
 
     def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Makes a call that is no part of the transaction."""
+
+    def correct_with(self, correction: Callable[[], Awaitable[Request | None]]) -> None:
+        """If the step's command misses its condition, the transaction is sent again with the request that
+        ``correction`` returns, unless that is None."""
 
     def needs_more(self) -> None:
         """Notes that the method's first query will be followed by others."""

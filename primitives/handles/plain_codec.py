@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from quorate.primitives.wire.codec import as_builtins, encode_given, equals, has_order, read_value
+from quorate.primitives.wire.codec import as_builtins, canonical, encode_given, equals, has_order, read_value
 
 
 class Codec:
@@ -29,6 +29,10 @@ class Codec:
             return has_order(value)
         except TypeError:
             return has_order(as_builtins(value))
+
+    def identity(self, data: bytes) -> bytes:
+        """Returns the same bytes for all forms of an encoded value."""
+        return canonical(data)
 
     def matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
         """Returns a function that says whether stored bytes are a form of this encoded value."""

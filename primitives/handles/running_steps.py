@@ -10,7 +10,7 @@ from types import CoroutineType
 from typing import Any, Final, TypeVar
 
 from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeUnknown, QuorateError, TooLarge
-from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.handles.gathering import Gathering, Request
 from quorate.primitives.handles.handle import ClientPort
 from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.reference import Reference
@@ -67,6 +67,7 @@ class RunningStep:
         "_options",
         "_port",
         "asked",
+        "correction",
         "error",
         "has_more",
         "is_overtaken",
@@ -110,6 +111,7 @@ class RunningStep:
         """Its call in the transaction."""
         self.key: bytes | None = None
         """The key that chooses the partition of its call, if that has one."""
+        self.correction: Callable[[], Awaitable[Request | None]] | None = None
         self.has_more = False
         """Whether it has said that its query will be followed by others."""
         self.is_overtaken = False
@@ -144,6 +146,9 @@ class RunningStep:
         if self._failure is not None:
             raise self._failure
         return Pause(call)
+
+    def correct_with(self, correction: Callable[[], Awaitable[Request | None]]) -> None:
+        self.correction = correction
 
     def needs_more(self) -> None:
         self.has_more = True

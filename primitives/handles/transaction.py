@@ -21,6 +21,7 @@ from quorate.primitives.handles.running_steps import (
 )
 from quorate.primitives.handles.steps import Step
 from quorate.primitives.wire.records import Answer
+from quorate.primitives.wire.transaction_records import FAILURE
 
 ATTEMPTS_MAX: Final = 8
 """How often a transaction is sent because a primitive of it was deleted meanwhile."""
@@ -45,7 +46,8 @@ class Transaction(Taking):
             while (reading := begin(steps)) is not None:
                 await self._read_outside(reading)
             if asking := waiting(steps):
-                finish(asking, await self._send(asking))
+                answer = await self._send(asking)
+                finish(asking, answer if answer.code == Code.OK else await self._correct(asking, answer))
                 for reading in waiting(asking):
                     await self._read_outside(reading)
         except BaseException:
@@ -78,6 +80,23 @@ class Transaction(Taking):
                 running.go_on(None, error)
             else:
                 running.go_on(answer)
+
+    async def _correct(self, asking: list[RunningStep], answer: Answer) -> Answer:
+        """Sends the transaction again while it fails only for the stored form of a value: see
+        ``forms.py``. It tries each form once, since an earlier step may be what changes the value."""
+        tried: set[tuple[int, bytes]] = set()
+        while answer.code == Code.CONDITION:
+            at, code = FAILURE.unpack_from(answer.result)
+            part, correction = asking[at].part, asking[at].correction
+            if code != Code.CONDITION or part is None or correction is None:
+                break
+            tried.add((at, part.body))
+            other = await correction()
+            if other is None or (at, other[1]) in tried:
+                break
+            asking[at].part = part._replace(args=other[0], body=other[1])
+            answer = await self._send(asking)
+        return answer
 
     async def _send(self, asking: list[RunningStep]) -> Answer:
         for _ in range(ATTEMPTS_MAX):

@@ -17,8 +17,7 @@ Details of the stored forms:
 - A pydantic model is its ``model_dump()``, or its JSON form if only that comes back equal. Reading accepts
   names and aliases. It comes back with all fields set, so ``exclude_unset`` leaves none out. A validator
   that changes a field each time makes the write fail.
-- Dicts and models are sorted by key, except an ``OrderedDict`` in a model. Keys such as an int, UUID, date
-  or enum become text.
+- A dict keeps its order, which comparisons ignore. Keys such as an int, UUID, date or enum become text.
 - A time zone is stored as its offset, so in the repeated hour of autumn ``==`` fails for the same moment. A
   naive time loses its ``fold``.
 - An equal value of a related type is converted: 1 for a float, or a member of a ``StrEnum`` for a str.
@@ -39,8 +38,10 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
 from enum import Enum
 from functools import lru_cache, partial
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from itertools import islice
-from typing import Any, Final, get_args, get_type_hints
+from pathlib import PurePath
+from typing import Any, Final, NamedTuple, get_args, get_type_hints
 from uuid import UUID
 
 import msgspec
@@ -66,6 +67,8 @@ _SCALARS: Final = frozenset((type(None), bool, int, str, bytes))
 """Types whose values have one stored form."""
 _TEXTS: Final = (UUID, time, timedelta)
 """Types that msgspec turns into their standard text."""
+_PARSED: Final = (PurePath, IPv4Address, IPv6Address, IPv4Network, IPv6Network)
+"""Types that msgspec does not know, and that parse their own ``str()``. An interface is an address."""
 _EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
 """The normal form of a Decimal has an exponent only if it would need more zeros than this."""
@@ -73,6 +76,20 @@ _OF_PYDANTIC: Final = ("annotated_types", "pydantic", "pydantic_core")
 _PARTS_MAX: Final = 1000
 _MISSING: Final = object()
 _UNSET: Final = msgspec.UNSET
+
+
+class _Form(NamedTuple):
+    """Which differences between equal values are removed."""
+
+    is_normal: bool
+    """Those of numbers and moments."""
+    is_sorted: bool
+    """The order of dicts."""
+
+
+_AS_GIVEN: Final = _Form(is_normal=False, is_sorted=False)
+_NORMAL: Final = _Form(is_normal=True, is_sorted=False)
+_COMPARED: Final = _Form(is_normal=True, is_sorted=True)
 
 
 class TypedCodec(Codec):
@@ -115,12 +132,12 @@ class TypedCodec(Codec):
         return None
 
     def _encode_parts(self, value: Any, normal: bool) -> bytes:
-        first = encode_value(_stored(value, (), False))
+        first = encode_value(_stored(value, (), _AS_GIVEN))
         back = self._read_back(first)
         if lost := _difference(value, back, ()):
             raise TypeError(f"the value cannot be stored with {self._name}: {lost}")
         # The copy has the declared types, such as 1.0 where the value has 1 for a float.
-        data = encode_value(_stored(back, (), normal))
+        data = encode_value(_stored(back, (), _NORMAL if normal else _AS_GIVEN))
         if data != first:
             self._read_back(data)
         return data
@@ -149,15 +166,15 @@ class TypedCodec(Codec):
 
     def matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
         """Compares the normal forms of the values that the bytes are read as."""
-        wanted = self._normal(encoded)
-        return lambda stored: stored == encoded or self._normal(stored) == wanted
+        wanted = self.identity(encoded)
+        return lambda stored: stored == encoded or self.identity(stored) == wanted
 
-    def _normal(self, data: bytes) -> bytes:
+    def identity(self, data: bytes) -> bytes:
         """Returns ``data`` itself if that is no value of the type."""
         value = self._read(data)
         if not isinstance(value, Unreadable):
             with suppress(TypeError, TooLarge):
-                return encode_value(_stored(value, (), True))
+                return encode_value(_stored(value, (), _COMPARED))
         return data
 
 
@@ -196,10 +213,11 @@ def _converter(kind: Any) -> Callable[[Any], Any]:
 
 def _converter_of_msgspec(kind: Any) -> Callable[[Any], Any]:
     is_date = kind in (_unfaked(date), _unfaked(datetime))  # Under freezegun, type_info does not know them.
-    if not is_date and isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
+    is_known = is_date or _is_parsed(kind)
+    if not is_known and isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
         raise TypeError(
             "give a dataclass, attrs class, TypedDict, msgspec Struct, pydantic model, enum, UUID, Decimal, "
-            "date or built-in type, or a list, tuple, set or dict of these"
+            "date, path, IP address or built-in type, or a list, tuple, set or dict of these"
         )
     binary = (bytes, bytearray)  # Otherwise msgspec would take a text for Base64.
     return partial(msgspec.convert, type=kind, str_keys=True, builtin_types=binary, dec_hook=_hook)
@@ -209,12 +227,20 @@ def _hook(kind: Any, value: Any) -> Any:
     """Converts a part whose class msgspec does not know."""
     if _unfaked(kind) is not kind:
         return msgspec.convert(value, _unfaked(kind))
+    if _is_parsed(kind) and not _names_pydantic(kind):
+        if type(value) is not str:
+            raise TypeError(f"Expected `str`, got `{type(value).__name__}`")
+        return kind(value)
     if not _names_pydantic(kind):
         raise TypeError(f"{getattr(kind, '__name__', kind)} is no type that can be stored")
     try:
         return _validator(kind)(value)
     except ValueError as error:
         raise ValueError(_reason(error)) from error
+
+
+def _is_parsed(kind: Any) -> bool:
+    return isinstance(kind, type) and issubclass(kind, _PARSED)
 
 
 def _unfaked(kind: Any) -> Any:
@@ -267,33 +293,35 @@ def _reason(error: Any) -> str:
 # --- Writing ------------------------------------------------------------------------------------------
 
 
-def _stored(value: Any, path: Path, normal: bool) -> Any:
+def _stored(value: Any, path: Path, form: _Form) -> Any:
     """Returns what is stored for a value. Raises TypeError or TooLarge."""
     if type(value) in _SCALARS:
         return value
     if len(path) > VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if isinstance(value, Enum):
-        return _stored(value.value, path, normal)
+        return _stored(value.value, path, form)
     if (fields := _fields(value)) is not None:
         if _is_model(type(value)):
-            return _stored(_dumped(value), path, normal)
-        return _stored_record(value, fields, path, normal)
+            return _stored(_dumped(value), path, form)
+        return _stored_record(value, fields, path, form)
     if isinstance(value, Mapping):
         check_shows_all(value, path)
-        keys = [(_stored_key(key, path, normal), key) for key in value]
-        if not isinstance(value, OrderedDict):
+        keys = [(_stored_key(key, path, form), key) for key in value]
+        if form.is_sorted and not isinstance(value, OrderedDict):
             keys.sort(key=lambda pair: pair[0])
-        return {text: _stored(value[key], (*path, text), normal) for text, key in keys}
+        return {text: _stored(value[key], (*path, text), form) for text, key in keys}
     if isinstance(value, (list, tuple)):
-        return [_stored(part, (*path, at), normal) for at, part in enumerate(value)]
+        return [_stored(part, (*path, at), form) for at, part in enumerate(value)]
     if isinstance(value, (set, frozenset)):
-        return sorted([_stored(part, (*path, at), normal) for at, part in enumerate(value)], key=_rank)
-    return _stored_scalar(value, path, normal)
+        ranked = _Form(form.is_normal, is_sorted=True)  # Equal elements get the same place.
+        parts = sorted(enumerate(value), key=lambda one: _rank(_stored(one[1], (*path, one[0]), ranked)))
+        return [_stored(part, (*path, at), form) for at, part in parts]
+    return _stored_scalar(value, path, form)
 
 
-def _stored_record(value: Any, fields: dict[str, Any], path: Path, normal: bool) -> Any:
-    parts = {name: _stored(part, (*path, name), normal) for name, part in fields.items()}
+def _stored_record(value: Any, fields: dict[str, Any], path: Path, form: _Form) -> Any:
+    parts = {name: _stored(part, (*path, name), form) for name, part in fields.items()}
     if not isinstance(value, msgspec.Struct):
         return parts
     config = value.__struct_config__
@@ -303,16 +331,16 @@ def _stored_record(value: Any, fields: dict[str, Any], path: Path, normal: bool)
     return list(parts.values()) if config.array_like else parts
 
 
-def _stored_scalar(value: Any, path: Path, normal: bool) -> Any:
+def _stored_scalar(value: Any, path: Path, form: _Form) -> Any:
     if isinstance(value, _TEXTS):
         return msgspec.to_builtins(value)
     if isinstance(value, float):
-        return float(value) + 0.0 if normal else float(value)  # The sum is never -0.0.
+        return float(value) + 0.0 if form.is_normal else float(value)  # The sum is never -0.0.
     if isinstance(value, Decimal):
-        return _normal_decimal(value) if normal and value.is_finite() else str(value)
+        return _normal_decimal(value) if form.is_normal and value.is_finite() else str(value)
     if isinstance(value, datetime) and value.utcoffset() is not None:
         moment = plain_datetime(value)
-        if normal:
+        if form.is_normal:
             with suppress(OverflowError):
                 return moment.astimezone(UTC)
         return moment
@@ -322,9 +350,11 @@ def _stored_scalar(value: Any, path: Path, normal: bool) -> Any:
         return bytes(value)
     if isinstance(value, str | bytes | int):
         return as_builtin(value)
+    if isinstance(value, _PARSED):
+        return str(value)
     if hasattr(value, "get_secret_value"):
         raise TypeError(f"{where(path)} is a secret, which pydantic masks: give the field a serializer")
-    if "pydantic_core" in sys.modules:  # URLs, paths, addresses and the like.
+    if "pydantic_core" in sys.modules:  # URLs and the like.
         with suppress(ValueError):
             return sys.modules["pydantic_core"].to_jsonable_python(value)
     raise TypeError(f"{where(path)} is of type {type(value).__name__}, which cannot be stored")
@@ -335,9 +365,9 @@ def _normal_decimal(number: Decimal) -> str:
     return f"{shortest:f}" if abs(shortest.adjusted()) <= _ZEROS_MAX else str(shortest)
 
 
-def _stored_key(key: Any, path: Path, normal: bool) -> str:
+def _stored_key(key: Any, path: Path, form: _Form) -> str:
     """Returns the text for a dict's key, as in JSON."""
-    stored = _stored(key, path, normal)
+    stored = _stored(key, path, form)
     if type(stored) not in (str, int, float, _unfaked(datetime)):
         raise TypeError(f"{where(path)} has a key of type {type(key).__name__}, which has no form as text")
     return str(msgspec.to_builtins(stored))

@@ -15,6 +15,7 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.plain_codec import PLAIN
 from quorate.primitives.types.map.handle import _ANY
 from quorate.primitives.wire.together import split_name
 
@@ -75,9 +76,12 @@ def turn_of(method: Any, kind: str | None = None, options: Mapping[str, Any] | N
     if not hasattr(type(owner), "_ref"):
         return None
     if kind is None:
-        kind = kind_of(getattr(type(owner), "NAME", ""), method.__name__)
+        type_name = getattr(type(owner), "NAME", "")
+        kind = kind_of(type_name, method.__name__)
         if options and method.__name__ == "remove" and options.get("value", _ANY) is not _ANY:
             kind = ALONE  # It may have to read the value, and try its stored form.
+        elif type_name == "multimap" and kind == WRITE and method.__self__._codec is not PLAIN:
+            kind = ALONE  # A put first looks for another form of its value.
     return Turn(owner, kind)
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, Never, TypeVar, overload
 
 from quorate.primitives.errors import Code, Compacted
+from quorate.primitives.handles.forms import Sought
 from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import ReadLevel, check_revision
 from quorate.primitives.handles.many import Walk
@@ -207,14 +208,14 @@ class Kv(PinnedHandle[V]):
             raise TypeError(f"a check is a quorate.Check, not {type(check).__name__}")
         if check.value is ...:
             return b""
-        encoded = self._codec.encode(check.value)
-        if self._codec.has_forms(check.value):
+        sought = Sought(self._codec, check.value)
+        if sought.has_forms:  # It reads first: a failed check runs the other steps.
             args = [encode_key(check.key), 0]
             answer = await beforehand(self._port, lambda: self._port.query(self._ref, QueryOp.GET, args))
             if answer is not None and answer.code == Code.OK:
                 stored = stored_value(answer.result)
-                return stored if self._codec.matcher(encoded)(stored) else encoded
-        return encoded
+                return stored if sought.matches(stored) else sought.encoded
+        return sought.encoded
 
     # --- Ranges ---------------------------------------------------------------------------------------
 

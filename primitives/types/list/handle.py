@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable
 
 from quorate.primitives.errors import Code
+from quorate.primitives.handles.forms import Sought
 from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64
 from quorate.primitives.handles.many import Walk, encode_all, in_commands
@@ -155,28 +156,28 @@ class List(PinnedHandle[V]):
 
     async def _find(self, value: V, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
         """Returns the index and event id of the first element that is ``value``."""
-        body = self._codec.encode(value)
-        if self._codec.has_forms(value):
-            return await self._search(body, start, read)
+        sought = Sought(self._codec, value)
+        if sought.has_forms:
+            return await self._search(sought, start, read)
         while True:
-            answer = await self._port.query(self._ref, QueryOp.FIND, [start], body, read=read)
+            answer = await self._port.query(self._ref, QueryOp.FIND, [start], sought.encoded, read=read)
             if answer is None or answer.code != Code.OK:
                 return None
             start = _index(answer.result[: U64.size])
             if len(answer.result) > U64.size:
                 return start, answer.result[U64.size :]
 
-    async def _search(self, value: bytes, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
+    async def _search(self, sought: Sought, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
         """Like :meth:`_find`, for a value that may be stored in another form."""
         after = U64.pack(start - 1) if start else b""
-        matches, more = self._codec.matcher(value), True
+        more = True
         while more:
             answer = await self._port.query(self._ref, QueryOp.PAGE, [after, PAGE_ROWS_MAX, True], read=read)
             if answer is None:
                 return None
             rows, more = decode_page(answer.result)
             for after, row in rows:
-                if matches(row[ITEM_BYTES:]):
+                if sought.matches(row[ITEM_BYTES:]):
                     return _index(after), row[:ITEM_BYTES]
         return None
 

@@ -6,12 +6,14 @@ import math
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Generic, Never, TypeVar, overload
 
 from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, TooLarge, UpgradeNeeded
 from quorate.primitives.handles.callers import OpenBlocks
+from quorate.primitives.handles.forms import Sought
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import (
     LINEARIZABLE,
@@ -101,17 +103,15 @@ def _no_int(key: Key) -> TypeError:
     return TypeError(f"the value of {key!r} is no int")
 
 
-def find_form(
-    codec: Codec, found: Answer | None, expected: bytes, revision: int | None = None
-) -> bytes | None:
-    """Returns the stored bytes of the entry ``found`` if they are a form of the value ``expected``, such as
-    one with dicts' keys in another order, and have ``revision``, if given. Otherwise None."""
+def find_form(sought: Sought, found: Answer | None, revision: int | None = None) -> bytes | None:
+    """Returns the stored bytes of the entry ``found`` if they are a form of ``sought``, and have
+    ``revision``, if given. Otherwise None."""
     if found is None or found.code != Code.OK:
         return None
     if revision is not None and entries.HEADER.unpack_from(found.result)[0] != revision:
         return None
     held = found.result[_HEADER_BYTES:]
-    return held if codec.matcher(expected)(held) else None
+    return held if sought.matches(held) else None
 
 
 def _events(codec: Codec) -> EventShape:
@@ -285,52 +285,48 @@ class Map(KeyedHandle[V]):
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
 
-        The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
-        finds another value, the client reads the entry to be sure, which takes one more round trip."""
-        data, was, body = encode_key(key), self._codec.encode(old), self._codec.encode(new)
-        if len(was) + len(body) > VALUE_BYTES_MAX:
-            size = len(was) + len(body)
+        It finds an equal value in any stored form, such as a dict in another order. If the cluster finds
+        other bytes, that can take two more round trips."""
+        data, sought, body = encode_key(key), Sought(self._codec, old), self._codec.encode(new)
+        size = len(sought.encoded) + len(body)
+        if size > VALUE_BYTES_MAX:
             raise TooLarge(f"two values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed")
         ttl_ms = to_ttl_ms(ttl)
-        expected: bytes | None = was
-        while expected is not None:
-            args = [data, ttl_ms, len(expected)]
-            answer = await self._port.command(self._ref, Op.COMPARE_AND_SET, args, expected + body, key=data)
-            if answer.code == Code.OK:
-                self._bound.drop(data)
-                return True
-            expected = await self._find_form(data, old, was)
-        return False
+        is_set = await sought.command(
+            self._port,
+            lambda form: ([data, ttl_ms, len(form)], form + body),
+            partial(self._port.command, self._ref, Op.COMPARE_AND_SET, key=data),
+            partial(self._find_form, data, sought),
+        )
+        if is_set:
+            self._bound.drop(data)
+        return is_set
 
-    async def _find_form(
-        self, data: bytes, value: V, encoded: bytes, revision: int | None = None
-    ) -> bytes | None:
-        """Returns the entry's own bytes if they are another form of ``value``, for another attempt. None
-        if the entry has another value."""
-        if not self._codec.has_forms(value):
-            return None
+    async def _find_form(self, data: bytes, sought: Sought, revision: int | None = None) -> bytes | None:
         found = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=LINEARIZABLE)
-        return find_form(self._codec, found, encoded, revision)
+        return find_form(sought, found, revision)
 
     async def remove(self, key: Key, *, revision: int | None = None, value: V = _ANY) -> bool:
         """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
-        Returns whether it did. Dicts are compared as by :meth:`compare_and_set`."""
+        Returns whether it did. Values are compared as by :meth:`compare_and_set`."""
         data = encode_key(key)
         flags = expected = 0
-        was = b""
         if revision is not None:
             flags, expected = Flag.IF_REVISION, check_revision(revision)
-        if value is not _ANY:
-            flags, was = flags | Flag.IF_VALUE, self._codec.encode(value)
-        args = [data, flags, expected] if flags else [data]
-        body: bytes | None = was
-        while body is not None:
-            answer = await self._port.command(self._ref, Op.REMOVE, args, body, key=data)
-            if answer.code == Code.OK:
-                self._bound.drop(data)
-                return True
-            body = None if value is _ANY else await self._find_form(data, value, was, revision)
-        return False
+        if value is _ANY:
+            args = [data, flags, expected] if flags else [data]
+            is_removed = (await self._port.command(self._ref, Op.REMOVE, args, key=data)).code == Code.OK
+        else:
+            sought = Sought(self._codec, value)
+            is_removed = await sought.command(
+                self._port,
+                lambda form: ([data, flags | Flag.IF_VALUE, expected], form),
+                partial(self._port.command, self._ref, Op.REMOVE, key=data),
+                partial(self._find_form, data, sought, revision),
+            )
+        if is_removed:
+            self._bound.drop(data)
+        return is_removed
 
     @overload
     async def pop(self: Map[Never], key: Key, default: Any = None) -> Any: ...

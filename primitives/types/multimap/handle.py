@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from functools import partial
 from typing import Any, Final, Generic
 
 from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.gathering import check_whole
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning
+from quorate.primitives.handles.forms import Sought
+from quorate.primitives.handles.gathering import beforehand, check_whole
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning, together
 from quorate.primitives.handles.items import Paged
 from quorate.primitives.handles.many import (
     Source,
@@ -41,16 +43,21 @@ from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, U64
 
+COMPARED_MAX: Final = 100
+"""A put looks for another form of its value among so many of the key's values, the oldest. Without a limit,
+filling a key would take quadratic time."""
+_KEYS_AT_ONCE: Final = 64
+
 
 def _key(place: bytes) -> Any:
     return read_key(key_of(place))
 
 
-def _pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, bytes]:
+def _pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, Sought]:
     if isinstance(item, (str, bytes, int)):
         raise TypeError(f"put_many takes pairs of a key and a value, not {item!r}")
     key, value = item
-    return encode_key(key), codec.encode_normal(value)
+    return encode_key(key), Sought(codec, value, normal=True)
 
 
 class _Values(Paged[Any]):
@@ -106,8 +113,8 @@ class Multimap(WatchedHandle, Generic[V]):
     ``quorate.Unreadable`` in their place.
 
     In Python, a multimap with ``type=`` stores one form of equal values: ``Decimal("1.5")``, 0.0, and UTC.
-    ``put`` and ``contains`` find only that form. If ``remove`` does not find it, it reads all values of the
-    key.
+    An older class or another language may have stored another form. So ``contains`` and ``remove`` read all
+    values of the key if they miss theirs, and ``put`` first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -176,7 +183,58 @@ class Multimap(WatchedHandle, Generic[V]):
 
     async def contains(self, key: Key, value: V, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has ``value``."""
-        data, body, level = encode_key(key), self._codec.encode_normal(value), read or self._read
+        data, sought, level = encode_key(key), Sought(self._codec, value, normal=True), read or self._read
+        if not self._has_forms(sought):
+            return await self._contains(data, sought.encoded, level)
+
+        async def find() -> bytes | None:
+            if await self._contains(data, sought.encoded, level):
+                return sought.encoded
+            return await self._find_form(data, sought, level)
+
+        if self._port.gathering.step is None:
+            return await find() is not None
+        return await self._contains(data, await beforehand(self._port, find) or sought.encoded, level)
+
+    def _has_forms(self, sought: Sought) -> bool:
+        """The state machine itself ignores the order of dicts, which is all that differs without a type."""
+        return self._codec is not PLAIN and sought.has_forms
+
+    async def _find_form(self, data: bytes, sought: Sought, level: ReadLevel) -> bytes | None:
+        if self._has_forms(sought):
+            async for stored in _Values(self._port, self._ref, data, level, bytes):
+                if sought.matches(stored):
+                    return bytes(stored)
+        return None
+
+    async def _as_stored(self, pairs: list[tuple[bytes, Sought]]) -> list[bytes]:
+        """Returns the bytes to put for each value. If its key has it already, they are the stored ones, so
+        that the state machine recognizes them."""
+        bodies = [sought.encoded for _, sought in pairs]
+        by_key: dict[bytes, list[int]] = {}
+        for at, (data, sought) in enumerate(pairs):
+            if self._has_forms(sought):
+                by_key.setdefault(data, []).append(at)
+
+        async def look(data: bytes) -> None:
+            answer = await self._port.query(self._ref, QueryOp.VALUES, [data, b"", COMPARED_MAX], key=data)
+            if answer is not None and (rows := decode_page(answer.result)[0]):
+                forms = {self._codec.identity(stored): stored for _, stored in rows}
+                own = await encode_all(self._port, self._codec.identity, [bodies[at] for at in by_key[data]])
+                for at, identity in zip(by_key[data], own, strict=True):
+                    bodies[at] = forms.get(identity, bodies[at])
+
+        looks = [partial(look, data) for data in by_key]
+
+        async def look_everywhere() -> None:
+            for start in range(0, len(looks), _KEYS_AT_ONCE):
+                await together(looks[start : start + _KEYS_AT_ONCE])
+
+        if looks:
+            await beforehand(self._port, look_everywhere)
+        return bodies
+
+    async def _contains(self, data: bytes, body: bytes, level: ReadLevel) -> bool:
         answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], body, key=data, read=level)
         return answer is not None and answer.code == Code.OK
 
@@ -187,7 +245,8 @@ class Multimap(WatchedHandle, Generic[V]):
     async def put(self, key: Key, value: V) -> bool:
         """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes."""
-        data, body = encode_key(key), self._codec.encode_normal(value)
+        data, sought = encode_key(key), Sought(self._codec, value, normal=True)
+        body = (await self._as_stored([(data, sought)]))[0] if self._has_forms(sought) else sought.encoded
         answer = await self._port.command(self._ref, Op.PUT, [data, len(body)], body, key=data)
         return bool(U32.unpack(answer.result)[0])
 
@@ -198,24 +257,19 @@ class Multimap(WatchedHandle, Generic[V]):
         if isinstance(items, Mapping):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
         pairs = await encode_all(self._port, lambda item: _pair(self._codec, item), items)
-        keys, values = [key for key, _ in pairs], [value for _, value in pairs]
+        keys, values = [key for key, _ in pairs], await self._as_stored(pairs)
         answers = await send_many(self._port, self._ref, Op.PUT, keys, values)
         return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
 
     async def remove(self, key: Key, value: V) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
-        data, body = encode_key(key), self._codec.encode_normal(value)
-        if await self._remove(data, body):
-            return True
-        if self._codec is not PLAIN and self._codec.has_forms(value):
-            matches = self._codec.matcher(body)  # Another program may have stored it in another form.
-            async for stored in _Values(self._port, self._ref, data, LINEARIZABLE, bytes):
-                if matches(stored) and await self._remove(data, stored):
-                    return True
-        return False
-
-    async def _remove(self, data: bytes, body: bytes) -> bool:
-        return (await self._port.command(self._ref, Op.REMOVE, [data], body, key=data)).code == Code.OK
+        data, sought = encode_key(key), Sought(self._codec, value, normal=True)
+        return await sought.command(
+            self._port,
+            lambda form: ([data], form),
+            partial(self._port.command, self._ref, Op.REMOVE, key=data),
+            partial(self._find_form, data, sought, LINEARIZABLE),
+        )
 
     async def remove_all(self, key: Key) -> int:
         """Removes all values of ``key`` at once, and returns how many it had."""

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Never, overload
 
 from quorate.primitives.errors import Code, TooLarge
+from quorate.primitives.handles.forms import Sought
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_revision
 from quorate.primitives.handles.values import PLAIN, Codec, D, V
@@ -141,25 +142,22 @@ class Value(PinnedHandle[V]):
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
 
-        The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
-        finds another value, the client reads the value to be sure, which takes one more round trip."""
-        of_old = PLAIN if old is None else self._codec
-        was, body = of_old.encode(old), self._codec.encode(new)
-        size = len(was) + len(body)
+        It finds an equal value in any stored form, such as a dict in another order. If the cluster finds
+        other bytes, that can take two more round trips."""
+        sought, body = Sought(PLAIN if old is None else self._codec, old), self._codec.encode(new)
+        size = len(sought.encoded) + len(body)
         if size > VALUE_BYTES_MAX:
             raise TooLarge(f"two values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed")
         ttl_ms = to_ttl_ms(ttl)
-        expected: bytes | None = was
-        while expected is not None:
-            args = [ttl_ms, len(expected), old is None]
-            answer = await self._port.command(self._ref, Op.COMPARE_AND_SET, args, expected + body)
-            if answer.code == Code.OK:
-                return True
-            if not of_old.has_forms(old):
-                return False
-            found = await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE)
-            expected = find_form(self._codec, found, was)
-        return False
+        return await sought.command(
+            self._port,
+            lambda form: ([ttl_ms, len(form), old is None], form + body),
+            partial(self._port.command, self._ref, Op.COMPARE_AND_SET),
+            partial(self._find_form, sought),
+        )
+
+    async def _find_form(self, sought: Sought) -> bytes | None:
+        return find_form(sought, await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE))
 
     @overload
     async def compute(

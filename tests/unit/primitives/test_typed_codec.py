@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from functools import cached_property
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Network
 from pathlib import Path
 from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
 from uuid import UUID
@@ -28,7 +28,14 @@ from typing_extensions import TypeAliasType
 
 from quorate import TooLarge, Unreadable
 from quorate.primitives.handles.values import PLAIN, codec_of
-from quorate.primitives.wire.codec import check_name, decode_value, encode_exact_key, encode_key, encode_value
+from quorate.primitives.wire.codec import (
+    canonical,
+    check_name,
+    decode_value,
+    encode_exact_key,
+    encode_key,
+    encode_value,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -222,6 +229,21 @@ FORMS: list[tuple[Any, Any, Any]] = [
     (tuple[int, str], (1, "a"), [1, "a"]),
     (set[int | str | None], {None, "a", 10, -1}, [-1, 10, "a", None]),
     (frozenset[User], frozenset([User("a")]), [{"name": "a", "age": 0}]),
+    (dict[int, int], {5: 1, 10: 2}, {"5": 1, "10": 2}),
+    (
+        pydantic.RootModel[dict[str, int]],
+        pydantic.RootModel[dict[str, int]]({"b": 1, "a": 2}),
+        {"b": 1, "a": 2},
+    ),
+    (Path, Path("/srv"), "/srv"),
+    (Box[Path | None], Box(Path("a/b")), {"content": "a/b"}),
+    (Box[Path | None], Box(None), {"content": None}),
+    (Box[IPv4Interface], Box(IPv4Interface("127.0.0.1/8")), {"content": "127.0.0.1/8"}),
+    (
+        tuple[IPv6Network, IPv4Address],
+        (IPv6Network("::/64"), IPv4Address("127.0.0.1")),
+        ["::/64", "127.0.0.1"],
+    ),
     (dict[int, UUID], {1: ID}, {"1": str(ID)}),
     (dict[UUID, Color], {ID: Color.RED}, {str(ID): "red"}),
     (dict[Level, Any], {Level.HIGH: [NOON]}, {"3": [NOON]}),
@@ -229,14 +251,14 @@ FORMS: list[tuple[Any, Any, Any]] = [
     (
         Order,
         Order(id=ID, at=NOON, lines=[LINE], tags={1}, raw=b"\xff", color=Color.RED),
-        {"at": NOON, "color": "red", "id": str(ID), "lines": [PRICE], "raw": b"\xff", "tags": [1]},
+        {"id": str(ID), "at": NOON, "lines": [PRICE], "tags": [1], "raw": b"\xff", "color": "red"},
     ),
     (Lines, Lines(lines=frozenset([LINE])), {"lines": [PRICE]}),
-    (Aliased, Aliased(userName="ann", shown=1, Taken=2), {"shown": 1, "taken": 2, "user_name": "ann"}),
+    (Aliased, Aliased(userName="ann", shown=1, Taken=2), {"user_name": "ann", "shown": 1, "taken": 2}),
     (
         Site,
         Site(url="https://example.org/", address="127.0.0.1", folder="/srv", more=1),
-        {"address": "127.0.0.1", "folder": "/srv", "more": 1, "url": "https://example.org/"},
+        {"url": "https://example.org/", "address": "127.0.0.1", "folder": "/srv", "more": 1},
     ),
     (Camel, Camel(userName="ann").itself, {"userName": "ann"}),
     (OpenLogin, OpenLogin(password="x"), {"password": "x"}),
@@ -282,7 +304,9 @@ def test_a_value_has_its_stored_form_and_comes_back_as_it_was(kind: Any, value: 
         (list[int], (1,), "tuple"),
         (Box[Any], Box({1}), "content"),
         (Box[Any], Box(object()), "content"),
-        (Box[Path], Box(Path("/")), "content"),
+        (Box[Path], Box("/"), "content"),
+        (Box[Any], Box(Path("/")), "content"),
+        (Box[IPv4Address], Box(IPv6Address("::1")), "content"),
         (dict[Any, int], {1: 1, "1": 2}, "1"),
         (dict[tuple[int, int], int], {(1, 2): 1}, "key"),
         (Annotated[int, msgspec.Meta(ge=0)], -1, ">= 0"),
@@ -315,7 +339,9 @@ def test_a_value_that_contains_itself_is_too_large() -> None:
         PLAIN.encode(given)
 
 
-@pytest.mark.parametrize("kind", ["User", 3, User("ann"), Path, User | Box[int], str | UUID])
+@pytest.mark.parametrize(
+    "kind", ["User", 3, User("ann"), complex, IPv4Address | IPv6Address, User | Box[int], str | UUID]
+)
 def test_a_type_that_cannot_be_stored_is_refused_when_the_handle_is_opened(kind: Any) -> None:
     with pytest.raises(TypeError, match="type="):
         codec_of(kind)
@@ -328,6 +354,7 @@ def test_a_type_that_cannot_be_stored_is_refused_when_the_handle_is_opened(kind:
         (list[User], [{"name": "ann", "age": "3"}], r"$[0].age"),
         (Derived, {"side": -1, "area": 1}, "no such side"),
         (Color, "blue", "blue"),
+        (Box[IPv4Address], {"content": 1}, "$.content"),
         (Order, {"id": "x"}, "$.id"),
         (Checked, {"n": 0}, "$.n"),
         (Mixed, {"line": {"price": "x"}}, "$.price"),
@@ -348,7 +375,7 @@ def test_a_stored_value_that_does_not_fit_is_unreadable_and_names_the_field(
         (Box[float], Box(1), Box(1.0)),
         (Decimal, 1, Decimal(1)),
         (str, Job.REPORT, "report"),
-        (dict[str, int], {"a": 1, "b": 2}, defaultdict(int, b=2, a=1)),
+        (dict[str, int], {"a": 1, "b": 2}, defaultdict(int, a=1, b=2)),
         (set[int], {0, 8}, frozenset([8, 0])),
         (set[frozenset[int]], {frozenset([0]), frozenset([8, 16])}, {frozenset([16, 8]), frozenset([0])}),
         (Line, Line(price=Decimal(1)), Line(price=1)),
@@ -360,11 +387,13 @@ def test_equal_values_have_equal_bytes(kind: Any, one: Any, other: Any) -> None:
 
 @settings(max_examples=30)
 @given(st.lists(st.integers(-99, 99) | st.text("abc", max_size=2) | st.none(), unique=True), st.randoms())
-def test_the_bytes_of_sets_and_dicts_do_not_depend_on_their_order(parts: list[Any], chance: Any) -> None:
+def test_sets_and_dicts_match_whatever_their_order(parts: list[Any], chance: Any) -> None:
     codec = codec_of(tuple[set[int | str | None], dict[str, int]])
     shuffled = chance.sample(parts, len(parts))
     one, other = ((set(order), dict.fromkeys(map(repr, order), 1)) for order in (parts, shuffled))
-    assert codec.encode(one) == codec.encode(other)
+    assert codec.matcher(codec.encode(one))(codec.encode(other))
+    assert canonical(codec.encode_normal(one)) == canonical(codec.encode_normal(other))
+    assert list(codec.read(codec.encode_normal(other))[1]) == list(other[1])
     assert codec.read(codec.encode(one)) == one
 
 

@@ -1,0 +1,103 @@
+"""Every call and step that compares, finds or removes by value accepts each stored form of that value."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from typing import Any
+
+import pytest
+
+from quorate import Check, NotApplied, Step, step
+from quorate.ops.generators.grpc_rules import COMPARES
+from quorate.router.client.openers import Openers
+from quorate.router.client.together import Together
+from tests.helpers.local_group import Group
+from tests.helpers.local_port import LocalPort
+
+
+@dataclass
+class Offer:
+    tiers: dict[str, int]
+    price: Decimal
+    tags: frozenset[str]
+    place: str = "main"
+
+
+OFFER = Offer({"z": 1, "a": 2}, Decimal("1.5"), frozenset("ab"))
+OTHER = replace(OFFER, place="annex")
+OLDER = {"tiers": {"z": 1, "a": 2}, "price": "1.5", "tags": ["a", "b"]}
+OWN = OLDER | {"place": "main"}
+FORMS = {
+    "own": OWN,
+    "older class": OLDER,
+    "newer class": OWN | {"colour": "red"},
+    "sorted dict": OWN | {"tiers": {"a": 2, "z": 1}},
+    "other language": dict(sorted((OWN | {"price": "1.50", "tags": ["b", "a"]}).items())),
+}
+CALLS: dict[str, tuple[str, Any, Any]] = {
+    "Map.compare_and_set": ("map", lambda h, v: step(h.compare_and_set, "k", v, OTHER), True),
+    "Map.remove": ("map", lambda h, v: step(h.remove, "k", value=v), True),
+    "SortedMap.compare_and_set": ("sorted_map", lambda h, v: step(h.compare_and_set, "k", v, OTHER), True),
+    "SortedMap.remove": ("sorted_map", lambda h, v: step(h.remove, "k", value=v), True),
+    "Value.compare_and_set": ("value", lambda h, v: step(h.compare_and_set, v, OTHER), True),
+    "Kv.transact": ("kv", lambda h, v: step(h.transact, [Check("k", value=v)], []), True),
+    "List.index": ("list", lambda h, v: step(h.index, v), 0),
+    "List.remove": ("list", lambda h, v: step(h.remove, v), True),
+    "Multimap.contains": ("multimap", lambda h, v: step(h.contains, "k", v), True),
+    "Multimap.remove": ("multimap", lambda h, v: step(h.remove, "k", v), True),
+    "Multimap.put": ("multimap", lambda h, v: step(h.put, "k", v), False),
+    "Multimap.put_many": ("multimap", lambda h, v: step(h.put_many, [("k", v)]), 0),
+}
+"""For each call: its type, its step for a handle and a value, and its result if it finds the value."""
+
+
+@pytest.fixture
+def shop() -> Together:
+    return Together(Openers("", LocalPort(Group())), "shop")
+
+
+async def alone(shop: Together, call: Step[Any]) -> Any:
+    return await call.method(*call.arguments, **call.options)
+
+
+async def in_transaction(shop: Together, call: Step[Any]) -> Any:
+    try:
+        return (await shop.transact(call))[0]
+    except NotApplied:
+        return None
+
+
+def test_the_table_has_all_calls_that_compare() -> None:
+    assert set(COMPARES) <= set(CALLS)
+
+
+@pytest.mark.parametrize("run", [alone, in_transaction])
+@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("name", CALLS)
+async def test_a_call_finds_its_value_in_any_form(shop: Together, name: str, form: str, run: Any) -> None:
+    kind, call, found = CALLS[name]
+    plain, typed = getattr(shop, kind)("it"), getattr(shop, kind)("it", type=Offer)
+    if kind in ("value", "list"):
+        await (plain.set if kind == "value" else plain.append)(FORMS[form])
+    else:
+        await plain.put("k", FORMS[form])
+    for value in (OTHER, OFFER):
+        result = await run(shop, call(typed, value))
+        assert (getattr(result, "held", result) == found) == (value is OFFER)
+
+
+async def test_a_transaction_with_several_old_values_takes_effect_once(shop: Together) -> None:
+    await shop.map("m").put_many(dict.fromkeys(range(12), OLDER))
+    offers, sold = shop.map("m", type=Offer), shop.counter("sold")
+    changes = [step(offers.compare_and_set, key, OFFER, OTHER) for key in range(12)]
+    assert await shop.transact(step(sold.add, 5), *changes) == (5, *[True] * 12)
+
+
+async def test_a_step_compares_with_what_earlier_steps_wrote(shop: Together) -> None:
+    await shop.map("m").put("k", OLDER)
+    offers = shop.map("m", type=Offer)
+    with pytest.raises(NotApplied) as raised:
+        await shop.transact(step(offers.put, "k", OTHER), step(offers.remove, "k", value=OFFER))
+    assert (raised.value.index, raised.value.__cause__) == (1, None)
+    await shop.transact(step(offers.put, "k", OFFER), step(offers.remove, "k", value=OFFER))
