@@ -72,6 +72,8 @@ LEVEL_OF_UNDELIVERED: Final = 13
 """Replicated state says which answers have reached no client, so any leader takes them back."""
 LEVEL_OF_INTERRUPTIONS: Final = 13
 """A slow command stops its user's state machine, whose timers and holds then affect no other primitive."""
+LEVEL_OF_LIFETIMES: Final = 13
+"""Each write of a map's entry can set its time to live or session, or keep the one that it has."""
 LEVEL_OF_RESERVES: Final = 13
 """Group 0 records how far consumers may exceed a quota that is reached."""
 LEVEL_OF_FENCING: Final = 13

@@ -367,29 +367,29 @@ async def fetch_many(
 async def send_many(
     port: ClientPort,
     ref: Reference,
-    op: int,
+    command: Callable[..., Awaitable[Answer]],
     keys: Sequence[bytes],
     values: Sequence[bytes],
     *,
-    first: int | None = None,
+    most: int = PUT_MANY_MAX,
 ) -> list[Answer]:
-    """Executes the command ``op`` with ``[first, key, length, ...]`` and the values as body, as often as
-    needed: one command after the other in a partition, all partitions concurrently. With ``first`` None, the
-    arguments begin with a key. Returns the answers."""
+    """Calls ``command`` with ``[key, length, ...]``, up to ``most`` values as body, and ``partition=``, as
+    often as needed: one call after the other in a partition, all partitions concurrently. Returns the
+    answers."""
 
     async def send(partition: int, positions: list[int]) -> list[Answer]:
         answers: list[Answer] = []
         start = 0
         while start < len(positions):
-            page = positions[start : start + PUT_MANY_MAX]
+            page = positions[start : start + most]
             page = page[: head(keys[at] for at in page)]
             page = page[: fitting([len(values[at]) for at in page], VALUE_BYTES_MAX)]
             check_whole(port, len(page), len(positions))
-            args: list[Any] = [] if first is None else [first]
+            args: list[Any] = []
             for at in page:
                 args += (keys[at], len(values[at]))
             body = b"".join(values[at] for at in page)
-            answers.append(await port.command(ref, op, args, body, partition=partition))
+            answers.append(await command(args, body, partition=partition))
             start += len(page)
         return answers
 

@@ -268,6 +268,14 @@ def _drop_members(ctx: Context, tag: bytes) -> None:
         ctx.arm(0, _DROP_MEMBERS + tag)
 
 
+def without_members(ctx: Context, row: bytes) -> bytes:
+    """Forgets the members that an entry has counted. Returns its row for :func:`rewrite`."""
+    tag = _tag(row)
+    if tag:
+        ctx.arm(0, _DROP_MEMBERS + tag)
+    return _untagged(row)
+
+
 def rewrite(ctx: Context, at: bytes, row: bytes, value: bytes) -> None:
     """Sets the value of an existing entry, which keeps its expiry."""
     event_id = ctx.emit(EventKind.PUT, at[8:], value, previous=event_id_of(row), kept=True)

@@ -479,13 +479,16 @@ class Map(KeyedHandle[V]):
     call about several entries is atomic within a partition at most.
 
     ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an entry never
-    expires early, but may be seen a little longer. That time stands still while the cluster is down. Putting
-    the entry again without ``ttl`` makes it permanent.
+    expires early, but may be seen a little longer. That time stands still while the cluster is down.
 
     An entry put with ``session=True`` lives as long as this client's session. It disappears for all clients
     when this client is closed or loses its lease with the entry's group; watches then report ``expired``. The
     client keeps the lease alive until this handle removes the entry or puts it again. The put itself raises
     SessionLost if the lease is lost meanwhile.
+
+    A write without ``ttl`` or ``session`` makes the entry permanent, except :meth:`increment` and
+    :meth:`add_once`. With ``keep_lifetime``, an entry that exists keeps its expiry or session, so ``ttl`` and
+    ``session`` apply only to a new entry. That needs feature level 13.
 
     Each key has a lock, whether or not it has an entry: ``with m.lock(key) as grant:``, see
     :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
@@ -529,50 +532,60 @@ class Map(KeyedHandle[V]):
 
     def put(
         self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
-        timeout: float | None = None
+        keep_lifetime: bool = False, timeout: float | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
         client's session; see :class:`Map`.
         """
-        return self._call(timeout, "put", key, value, ttl=ttl, session=session)
+        return self._call(timeout, "put", key, value, ttl=ttl, session=session, keep_lifetime=keep_lifetime)
 
     def get_and_put(
         self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
-        timeout: float | None = None
+        keep_lifetime: bool = False, timeout: float | None = None
     ) -> Entry[V] | None:
         """Sets the entry and returns the one it replaced, or None."""
-        return self._call(timeout, "get_and_put", key, value, ttl=ttl, session=session)
+        return self._call(
+            timeout, "get_and_put", key, value, ttl=ttl, session=session, keep_lifetime=keep_lifetime
+        )
 
     def put_if_absent(
         self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
-        timeout: float | None = None
+        keep_lifetime: bool = False, timeout: float | None = None
     ) -> bool:
-        """Sets the entry if there is none. Returns whether it did."""
-        return self._call(timeout, "put_if_absent", key, value, ttl=ttl, session=session)
+        """Sets the entry if there is none. Returns whether it did. ``keep_lifetime`` makes no difference."""
+        return self._call(
+            timeout, "put_if_absent", key, value, ttl=ttl, session=session, keep_lifetime=keep_lifetime
+        )
 
     def replace(
         self, key: Key, value: V, *, revision: int, ttl: float | None = None, session: bool = False,
-        timeout: float | None = None
+        keep_lifetime: bool = False, timeout: float | None = None
     ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did."""
-        return self._call(timeout, "replace", key, value, revision=revision, ttl=ttl, session=session)
+        return self._call(
+            timeout, "replace", key, value, revision=revision, ttl=ttl, session=session,
+            keep_lifetime=keep_lifetime
+        )
 
     def compare_and_set(
-        self, key: Key, old: V, new: V, *, ttl: float | None = None, timeout: float | None = None
+        self, key: Key, old: V, new: V, *, ttl: float | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: float | None = None
     ) -> bool:
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
 
-        The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
-        finds another value, the client reads the entry to be sure, which takes one more round trip.
+        It finds an equal value in any stored form, such as a dict in another order. If the cluster finds
+        other bytes, that can take two more round trips.
         """
-        return self._call(timeout, "compare_and_set", key, old, new, ttl=ttl)
+        return self._call(
+            timeout, "compare_and_set", key, old, new, ttl=ttl, session=session, keep_lifetime=keep_lifetime
+        )
 
     def remove(
         self, key: Key, *, revision: int | None = None, value: V = _ANY, timeout: float | None = None
     ) -> bool:
         """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
-        Returns whether it did. Dicts are compared as by :meth:`compare_and_set`.
+        Returns whether it did. Values are compared as by :meth:`compare_and_set`.
         """
         return self._call(timeout, "remove", key, revision=revision, value=value)
 
@@ -605,24 +618,36 @@ class Map(KeyedHandle[V]):
         """
         return self._call(timeout, "set_ttl", key, ttl)
 
-    def increment(self, key: Key, n: int = 1, *, create: bool = True, timeout: float | None = None) -> int:
+    def increment(
+        self, key: Key, n: int = 1, *, create: bool = True, ttl: float | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: float | None = None
+    ) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
-        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is
-        not an int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes.
+        as 0; without ``create`` it raises KeyError. Raises TypeError if the value is not an int, and
+        OverflowRefused if the sum is beyond 64 bits; then nothing changes.
+
+        Without ``ttl`` or ``session``, the entry keeps its expiry or session. ``ttl`` starts again with each
+        call. For a rate limit, add ``keep_lifetime``: then only the call that creates the entry starts it.
         """
-        return self._call(timeout, "increment", key, n, create=create)
+        return self._call(
+            timeout, "increment", key, n, create=create, ttl=ttl, session=session,
+            keep_lifetime=keep_lifetime
+        )
 
     def add_once(
-        self, key: Key, member: Key, *, ttl: float | None = None, timeout: float | None = None
+        self, key: Key, member: Key, *, ttl: float | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: float | None = None
     ) -> Added:
         """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
         of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
 
-        A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
-        now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
-        again. Raises TypeError if the value is not an int.
+        A missing entry counts as 0. A new member sets the entry's lifetime as :meth:`increment` does. The
+        entry forgets its members when it is removed, expires or is put again.
+        Raises TypeError if the value is not an int.
         """
-        return self._call(timeout, "add_once", key, member, ttl=ttl)
+        return self._call(
+            timeout, "add_once", key, member, ttl=ttl, session=session, keep_lifetime=keep_lifetime
+        )
 
     def wait_for(self, keys: Collection[Key], *, timeout: float | None = None) -> dict[Key, V]:
         """Waits until each of these keys has had an entry, and returns the values that it found.
@@ -646,28 +671,31 @@ class Map(KeyedHandle[V]):
     @overload
     def compute(
         self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
-        ttl: float | None = None, timeout: float | None = None
+        ttl: float | None = None, session: bool = False, keep_lifetime: bool = False,
+        timeout: float | None = None
     ) -> Any: ...
     @overload
     def compute(
         self, key: Key, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None,
-        timeout: float | None = None
+        session: bool = False, keep_lifetime: bool = False, timeout: float | None = None
     ) -> V: ...
     @overload
     def compute(
         self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: float | None = None,
-        timeout: float | None = None
+        session: bool = False, keep_lifetime: bool = False, timeout: float | None = None
     ) -> V: ...
     def compute(
         self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None,
-        timeout: float | None = None
+        session: bool = False, keep_lifetime: bool = False, timeout: float | None = None
     ) -> Any:
         """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
         new value. If another client changes the entry meanwhile, the function is called again; the entry
         is set once. An error that the function raises is raised here, and nothing changes. Raises
         Unreadable as :meth:`get` does.
         """
-        return self._call_here(timeout, "compute", key, function, default, ttl=ttl)
+        return self._call_here(
+            timeout, "compute", key, function, default, ttl=ttl, session=session, keep_lifetime=keep_lifetime
+        )
 
     def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
         """Returns the number of entries. The partitions are counted separately, not atomically."""
@@ -686,12 +714,14 @@ class Map(KeyedHandle[V]):
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
     def put_many(
-        self, items: Mapping[Any, V], *, ttl: float | None = None, timeout: float | None = None
+        self, items: Mapping[Any, V], *, ttl: float | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: float | None = None
     ) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-        partition, and is atomic. If the call fails, some commands may have taken effect.
+        partition, and is atomic. With ``session`` or ``keep_lifetime``, it sets up to 80. If the call
+        fails, some commands may have taken effect.
         """
-        return self._call(timeout, "put_many", items, ttl=ttl)
+        return self._call(timeout, "put_many", items, ttl=ttl, session=session, keep_lifetime=keep_lifetime)
 
     def cached(
         self, *, prefix: str | bytes | None = None, timeout: float | None = None
@@ -958,8 +988,8 @@ class Value(Handle, Generic[V]):
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
 
-        The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
-        finds another value, the client reads the value to be sure, which takes one more round trip.
+        It finds an equal value in any stored form, such as a dict in another order. If the cluster finds
+        other bytes, that can take two more round trips.
         """
         return self._call(timeout, "compare_and_set", old, new, ttl=ttl)
 
@@ -1954,8 +1984,8 @@ class Multimap(Handle, Generic[V]):
     ``quorate.Unreadable`` in their place.
 
     In Python, a multimap with ``type=`` stores one form of equal values: ``Decimal("1.5")``, 0.0, and UTC.
-    ``put`` and ``contains`` find only that form. If ``remove`` does not find it, it reads all values of the
-    key.
+    An older class or another language may have stored another form. So ``contains`` and ``remove`` read all
+    values of the key if they miss theirs, and ``put`` first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency

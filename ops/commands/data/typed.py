@@ -98,6 +98,7 @@ _HELPS: Final = {
     "key": "The key.",
     "value": "JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.",
     "ttl": "Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.",
+    "keep_lifetime": "A key that exists keeps its expiry or session; --ttl applies only to a new key.",
     "if_absent": "Only if the key does not exist.",
     "if_revision": "Only if the entry has this revision.",
     "if_value": "Only if the key has this value.",

@@ -43,10 +43,10 @@ from quorate.primitives.replicated import entries
 from quorate.primitives.types.map.handle_cached import CachedMap as CachedMap
 from quorate.primitives.types.map.handle_cached import Caching
 from quorate.primitives.types.map.handle_waiting import KeyWait
-from quorate.primitives.types.map.machine import MISSING, Flag, MapMachine, Op, QueryOp
+from quorate.primitives.types.map.machine import MISSING, PUT_MANY_FOR_MAX, Flag, MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import Key, decode_value, encode_key, read_key
 from quorate.primitives.wire.durations import to_ttl_ms
-from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.limits import PUT_MANY_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.records import U64, Answer
 from quorate.primitives.wire.unreadable import Unreadable
 
@@ -99,6 +99,13 @@ def entry_of_row(codec: Codec, shown_row: bytes) -> Entry:
     return Entry(value, revision, created, expires or None)
 
 
+def lifetime(ttl: float | None, session: bool, keep: bool = False) -> tuple[int, int]:
+    """Returns the time to live in ms and the flags of a write. Raises TypeError or ValueError."""
+    if session and ttl is not None:
+        raise ValueError("an entry lives for a time or with a session, not both")
+    return to_ttl_ms(ttl), (Flag.SESSION if session else 0) | (Flag.KEEP if keep else 0)
+
+
 def _no_int(key: Key) -> TypeError:
     return TypeError(f"the value of {key!r} is no int")
 
@@ -144,13 +151,16 @@ class Map(KeyedHandle[V]):
     call about several entries is atomic within a partition at most.
 
     ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an entry never
-    expires early, but may be seen a little longer. That time stands still while the cluster is down. Putting
-    the entry again without ``ttl`` makes it permanent.
+    expires early, but may be seen a little longer. That time stands still while the cluster is down.
 
     An entry put with ``session=True`` lives as long as this client's session. It disappears for all clients
     when this client is closed or loses its lease with the entry's group; watches then report ``expired``. The
     client keeps the lease alive until this handle removes the entry or puts it again. The put itself raises
     SessionLost if the lease is lost meanwhile.
+
+    A write without ``ttl`` or ``session`` makes the entry permanent, except :meth:`increment` and
+    :meth:`add_once`. With ``keep_lifetime``, an entry that exists keeps its expiry or session, so ``ttl`` and
+    ``session`` apply only to a new entry. That needs feature level 13.
 
     Each key has a lock, whether or not it has an entry: ``async with m.lock(key) as grant:``, see
     :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
@@ -221,11 +231,19 @@ class Map(KeyedHandle[V]):
         answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], key=data, read=level)
         return answer is not None and answer.code == Code.OK
 
-    async def put(self, key: Key, value: V, *, ttl: float | None = None, session: bool = False) -> int:
+    async def put(
+        self,
+        key: Key,
+        value: V,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
+    ) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
         client's session; see :class:`Map`."""
-        if session:
-            return (await self._put(key, value, ttl, 0, session=True)).revision
+        if session or keep_lifetime:
+            return (await self._put(key, value, lifetime(ttl, session, keep_lifetime), 0)).revision
         data, body = encode_key(key), self._codec.encode(value)
         args = [data] if ttl is None else [data, to_ttl_ms(ttl), 0, 0]
         answer = await self._port.command(self._ref, Op.PUT, args, body, key=data)
@@ -234,54 +252,79 @@ class Map(KeyedHandle[V]):
         return answer.revision
 
     async def get_and_put(
-        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False
+        self,
+        key: Key,
+        value: V,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
     ) -> Entry[V] | None:
         """Sets the entry and returns the one it replaced, or None."""
-        answer = await self._put(key, value, ttl, Flag.PREVIOUS, session=session)
+        answer = await self._put(key, value, lifetime(ttl, session, keep_lifetime), Flag.PREVIOUS)
         return entry_of_row(self._codec, answer.result) if answer.result else None
 
     async def put_if_absent(
-        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False
+        self,
+        key: Key,
+        value: V,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
     ) -> bool:
-        """Sets the entry if there is none. Returns whether it did."""
-        return (await self._put(key, value, ttl, Flag.IF_ABSENT, session=session)).code == Code.OK
+        """Sets the entry if there is none. Returns whether it did. ``keep_lifetime`` makes no difference."""
+        return (await self._put(key, value, lifetime(ttl, session), Flag.IF_ABSENT)).code == Code.OK
 
     async def replace(
-        self, key: Key, value: V, *, revision: int, ttl: float | None = None, session: bool = False
+        self,
+        key: Key,
+        value: V,
+        *,
+        revision: int,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
     ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did."""
         expected = check_revision(revision)
-        answer = await self._put(key, value, ttl, Flag.IF_REVISION, expected, session=session)
+        answer = await self._put(
+            key, value, lifetime(ttl, session, keep_lifetime), Flag.IF_REVISION, expected
+        )
         return answer.code == Code.OK
 
-    async def _put(
-        self, key: Key, value: V, ttl: float | None, flags: int, revision: int = 0, *, session: bool
-    ) -> Answer:
-        data, body, ttl_ms = encode_key(key), self._codec.encode(value), to_ttl_ms(ttl)
-        if session:
-            if ttl is not None:
-                raise ValueError("an entry lives for a time or with a session, not both")
-            return await self._bind(data, body, flags | Flag.SESSION, revision)
-        args = [data, ttl_ms, flags, revision] if ttl_ms or flags else [data]
-        answer = await self._port.command(self._ref, Op.PUT, args, body, key=data)
-        if answer.code == Code.OK:
-            self._bound.drop(data)
-        return answer
-
-    async def _bind(self, data: bytes, body: bytes, flags: int, revision: int) -> Answer:
-        """Sets an entry that ends with the session, and keeps the lease alive for it."""
+    async def _put(self, key: Key, value: V, lives: tuple[int, int], flags: int, revision: int = 0) -> Answer:
+        data, body = encode_key(key), self._codec.encode(value)
+        ttl_ms, flags = lives[0], flags | lives[1]
+        op, args = Op.PUT_FOR if flags & Flag.KEEP else Op.PUT, [data, ttl_ms, flags, revision]
         answer = await self._port.command(
-            self._ref, Op.PUT, [data, 0, flags, revision], body, key=data, deferred=True
+            self._ref, op, args, body, key=data, deferred=flags & Flag.SESSION != 0
         )
         if answer.code == Code.OK:
-            self._keep(data)
+            self._written(data, flags)
         return answer
+
+    def _written(self, data: bytes, flags: int) -> None:
+        """Keeps or releases the lease for an entry that was written just now with these flags."""
+        if flags & Flag.SESSION:
+            self._keep(data)
+        elif not flags & Flag.KEEP:
+            self._bound.drop(data)
 
     def _keep(self, data: bytes) -> None:
         """Keeps the lease alive for an entry that was bound to the session just now."""
         self._bound.keep(data, self._port.lease(self._ref, key=data))
 
-    async def compare_and_set(self, key: Key, old: V, new: V, *, ttl: float | None = None) -> bool:
+    async def compare_and_set(
+        self,
+        key: Key,
+        old: V,
+        new: V,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
+    ) -> bool:
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
 
@@ -291,15 +334,16 @@ class Map(KeyedHandle[V]):
         size = len(sought.encoded) + len(body)
         if size > VALUE_BYTES_MAX:
             raise TooLarge(f"two values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed")
-        ttl_ms = to_ttl_ms(ttl)
+        ttl_ms, flags = lifetime(ttl, session, keep_lifetime)
+        op, more = (Op.COMPARE_AND_SET_FOR, [flags]) if flags else (Op.COMPARE_AND_SET, [])
         is_set = await sought.command(
             self._port,
-            lambda form: ([data, ttl_ms, len(form)], form + body),
-            partial(self._port.command, self._ref, Op.COMPARE_AND_SET, key=data),
+            lambda form: ([data, ttl_ms, len(form), *more], form + body),
+            partial(self._port.command, self._ref, op, key=data, deferred=bool(session)),
             partial(self._find_form, data, sought),
         )
         if is_set:
-            self._bound.drop(data)
+            self._written(data, flags)
         return is_set
 
     async def _find_form(self, data: bytes, sought: Sought, revision: int | None = None) -> bytes | None:
@@ -388,13 +432,34 @@ class Map(KeyedHandle[V]):
                 self._bound.drop(data)
                 return True
 
-    async def increment(self, key: Key, n: int = 1, *, create: bool = True) -> int:
+    async def increment(
+        self,
+        key: Key,
+        n: int = 1,
+        *,
+        create: bool = True,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
+    ) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
-        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is not an
-        int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes."""
-        data = self._counted(key)
-        args = [data, check_int64(n, "n")] if create else [data, check_int64(n, "n"), False]
-        answer = await self._port.command(self._ref, Op.INCREMENT, args, key=data)
+        as 0; without ``create`` it raises KeyError. Raises TypeError if the value is not an int, and
+        OverflowRefused if the sum is beyond 64 bits; then nothing changes.
+
+        Without ``ttl`` or ``session``, the entry keeps its expiry or session. ``ttl`` starts again with each
+        call. For a rate limit, add ``keep_lifetime``: then only the call that creates the entry starts it."""
+        data, n = self._counted(key), check_int64(n, "n")
+        if ttl is None and not session:
+            args = [data, n] if create else [data, n, False]
+            answer = await self._port.command(self._ref, Op.INCREMENT, args, key=data)
+        else:
+            ttl_ms, flags = lifetime(ttl, session, keep_lifetime)
+            args = [data, n, bool(create), ttl_ms, flags]
+            answer = await self._port.command(
+                self._ref, Op.INCREMENT_FOR, args, key=data, deferred=bool(session)
+            )
+            if answer.code == Code.OK:
+                self._written(data, flags)
         if answer.code != Code.OK:
             raise KeyError(key) if answer.result == MISSING else _no_int(key)
         return int(decode_value(answer.result))
@@ -405,21 +470,31 @@ class Map(KeyedHandle[V]):
             self._codec.encode(1)
         return encode_key(key)
 
-    async def add_once(self, key: Key, member: Key, *, ttl: float | None = None) -> Added:
+    async def add_once(
+        self,
+        key: Key,
+        member: Key,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
+    ) -> Added:
         """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
         of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
 
-        A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
-        now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
-        again. Raises TypeError if the value is not an int."""
+        A missing entry counts as 0. A new member sets the entry's lifetime as :meth:`increment` does. The
+        entry forgets its members when it is removed, expires or is put again.
+        Raises TypeError if the value is not an int."""
         data = self._counted(key)
-        args = [data, encode_key(member), to_ttl_ms(ttl)]
-        answer = await self._port.command(self._ref, Op.ADD_ONCE, args, key=data)
+        ttl_ms, flags = lifetime(ttl, session, keep_lifetime)
+        op, more = (Op.ADD_ONCE_FOR, [flags]) if flags else (Op.ADD_ONCE, [])
+        args = [data, encode_key(member), ttl_ms, *more]
+        answer = await self._port.command(self._ref, op, args, key=data, deferred=bool(session))
         if answer.code != Code.OK:
             raise _no_int(key)
         added = Added(bool(answer.result[0]), int(decode_value(answer.result[1:])))
-        if added.is_new and ttl is not None:
-            self._bound.drop(data)
+        if added.is_new and (ttl_ms or session):
+            self._written(data, flags)
         return added
 
     async def wait_for(self, keys: Collection[Key]) -> dict[Key, V]:
@@ -460,17 +535,40 @@ class Map(KeyedHandle[V]):
         default: Any = None,
         *,
         ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
     ) -> Any: ...
     @overload
     async def compute(
-        self, key: Key, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None
+        self,
+        key: Key,
+        function: Callable[[V | None], V],
+        default: None = None,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
     ) -> V: ...
     @overload
     async def compute(
-        self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: float | None = None
+        self,
+        key: Key,
+        function: Callable[[V | D], V],
+        default: D,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
     ) -> V: ...
     async def compute(
-        self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None
+        self,
+        key: Key,
+        function: Callable[[Any], V],
+        default: Any = None,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
     ) -> Any:
         """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
         new value. If another client changes the entry meanwhile, the function is called again; the entry is
@@ -481,9 +579,11 @@ class Map(KeyedHandle[V]):
             entry = await self.entry(key, read=LINEARIZABLE)
             new = function(default if entry is None else self._readable(key, entry.value))
             if entry is None:
-                done = await self.put_if_absent(key, new, ttl=ttl)
+                done = await self.put_if_absent(key, new, ttl=ttl, session=session)
             else:
-                done = await self.replace(key, new, revision=entry.revision, ttl=ttl)
+                done = await self.replace(
+                    key, new, revision=entry.revision, ttl=ttl, session=session, keep_lifetime=keep_lifetime
+                )
             if done:
                 return new
 
@@ -510,14 +610,35 @@ class Map(KeyedHandle[V]):
             if content is not None
         }
 
-    async def put_many(self, items: Mapping[Any, V], *, ttl: float | None = None) -> None:
+    async def put_many(
+        self,
+        items: Mapping[Any, V],
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
+    ) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-        partition, and is atomic. If the call fails, some commands may have taken effect."""
+        partition, and is atomic. With ``session`` or ``keep_lifetime``, it sets up to 80. If the call fails,
+        some commands may have taken effect."""
         if not hasattr(items, "values"):
             raise TypeError(f"put_many takes a dict of keys and values, not a {type(items).__name__}")
         encoded = [encode_key(key) for key in items]
         values = await encode_all(self._port, self._codec.encode, items.values())
-        await send_many(self._port, self._ref, Op.PUT_MANY, encoded, values, first=to_ttl_ms(ttl))
+        ttl_ms, flags = lifetime(ttl, session, keep_lifetime)
+        op, first = (Op.PUT_MANY_FOR, [ttl_ms, flags]) if flags else (Op.PUT_MANY, [ttl_ms])
+
+        async def put(args: list[Any], body: bytes, partition: int) -> Answer:
+            answer = await self._port.command(
+                self._ref, op, [*first, *args], body, partition=partition, deferred=bool(session)
+            )
+            if session or self._bound:
+                for data in args[::2]:
+                    self._written(data, flags)
+            return answer
+
+        most = PUT_MANY_FOR_MAX if flags else PUT_MANY_MAX
+        await send_many(self._port, self._ref, put, encoded, values, most=most)
 
     def cached(self, *, prefix: str | bytes | None = None) -> AbstractAsyncContextManager[CachedMap[V]]:
         """Keeps a copy of the entries in this process, which a watch keeps up to date:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.levels import LEVEL_OF_TASK_TOOLS
+from quorate.primitives.levels import LEVEL_OF_LIFETIMES, LEVEL_OF_TASK_TOOLS
 from quorate.primitives.replicated import entries
 from quorate.primitives.replicated.arguments import (
     BAD_ARGS,
@@ -73,10 +73,15 @@ class Op:
     SET_TTL: Final = 9
     ADD_ONCE: Final = 10
     CHECK: Final = 11
+    PUT_FOR: Final = 16
+    COMPARE_AND_SET_FOR: Final = 17
+    INCREMENT_FOR: Final = 18
+    ADD_ONCE_FOR: Final = 19
+    PUT_MANY_FOR: Final = 20
 
 
 class Flag:
-    """Flags of PUT and REMOVE, added up."""
+    """Flags of commands, added up."""
 
     IF_ABSENT: Final = 1
     IF_REVISION: Final = 2
@@ -85,7 +90,9 @@ class Flag:
     PREVIOUS: Final = 8
     """Answers the entry before the change, or nothing if there was none."""
     SESSION: Final = 16
-    """PUT only, without a time to live: the entry ends with the session."""
+    """Without a time to live: the entry ends with the session."""
+    KEEP: Final = 32
+    """An entry that exists keeps its time to live or session."""
 
 
 class QueryOp:
@@ -101,6 +108,8 @@ class QueryOp:
     TTL: Final = 8
 
 
+PUT_MANY_FOR_MAX: Final = PUT_MANY_MAX // 2
+"""An entry that passes from one session to another touches more rows."""
 MISSING: Final = b"\x00"
 """The result of an INCREMENT that finds no entry and may not create one."""
 _LOCK_TIMER: Final = b"\x02"
@@ -110,7 +119,27 @@ _BAD_OP: Final = bad_op("map")
 _OVERFLOW: Final[Result] = (Code.OVERFLOW, b"the entry would leave the range of 64 bits")
 
 
-def _put(ctx: Context, args: list[Any], body: bytes) -> Result:
+def _store(
+    ctx: Context,
+    at: bytes,
+    meta: bytes,
+    row: bytes | None,
+    value: bytes,
+    *,
+    ttl_ms: int,
+    flags: int,
+    counts: bool = False,
+) -> None:
+    """Sets an entry's value and lifetime. A command that ``counts`` keeps the entry's members, and also its
+    lifetime unless it gives one."""
+    bound = flags & Flag.SESSION != 0
+    if row is not None and (flags & Flag.KEEP or (counts and not ttl_ms and not bound)):
+        entries.rewrite(ctx, at, row if counts else entries.without_members(ctx, row), value)
+    else:
+        write(ctx, at, meta, row, value, ttl_ms, bound=bound, keeps_members=counts)
+
+
+def _put(ctx: Context, args: list[Any], body: bytes, keep: int = 0) -> Result:
     # Declared as Any, because compiled code would raise TypeError for wrong types before the checks below.
     ttl_ms: Any = 0
     flags: Any = 0
@@ -134,7 +163,7 @@ def _put(ctx: Context, args: list[Any], body: bytes) -> Result:
     meta = meta_of(ctx)
     at = place(meta, key)
     old, meta = claim(ctx, meta, at)
-    if not flags:
+    if not flags and not keep:
         write(ctx, at, meta, old, body, ttl_ms)
         return OK
     before = b"" if old is None or not flags & Flag.PREVIOUS else shown(ctx, old)
@@ -142,7 +171,7 @@ def _put(ctx: Context, args: list[Any], body: bytes) -> Result:
         flags & Flag.IF_REVISION and (old is None or not entries.has_revision(old, expected))
     ):
         return Code.CONDITION, before
-    write(ctx, at, meta, old, body, ttl_ms, bound=flags & Flag.SESSION != 0)
+    _store(ctx, at, meta, old, body, ttl_ms=ttl_ms, flags=flags | keep)
     return Code.OK, before
 
 
@@ -168,7 +197,7 @@ def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
     return Code.OK, before
 
 
-def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
+def _compare_and_set(ctx: Context, args: list[Any], body: bytes, flags: int = 0) -> Result:
     if len(args) != 3 or not within(args[1], 0, TTL_MS_MAX) or not within(args[2], 1, len(body) - 1):
         return BAD_ARGS
     key, ttl_ms, length = args
@@ -181,11 +210,11 @@ def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
     row, meta = claim(ctx, meta, at)
     if row is None or value_of(ctx, row) != body[:length]:
         return CONDITION
-    write(ctx, at, meta, row, body[length:], ttl_ms)
+    _store(ctx, at, meta, row, body[length:], ttl_ms=ttl_ms, flags=flags)
     return OK
 
 
-def _increment(ctx: Context, args: list[Any], body: bytes) -> Result:
+def _increment(ctx: Context, args: list[Any], body: bytes, ttl_ms: int = 0, flags: int = 0) -> Result:
     creates: Any = args[2] if len(args) == 3 else True
     if body or len(args) not in (2, 3) or not within(args[1], INT_MIN, INT_MAX) or type(creates) is not bool:
         return BAD_ARGS
@@ -203,10 +232,7 @@ def _increment(ctx: Context, args: list[Any], body: bytes) -> Result:
     if not INT_MIN <= number + n <= INT_MAX:
         return _OVERFLOW
     value = encode_integer(number + n)
-    if row is None:
-        write(ctx, at, meta, None, value, 0)
-    else:
-        entries.rewrite(ctx, at, row, value)
+    _store(ctx, at, meta, row, value, ttl_ms=ttl_ms, flags=flags, counts=True)
     return Code.OK, value
 
 
@@ -224,7 +250,7 @@ def _set_ttl(ctx: Context, args: list[Any], body: bytes) -> Result:
     return OK
 
 
-def _add_once(ctx: Context, args: list[Any], body: bytes) -> Result:
+def _add_once(ctx: Context, args: list[Any], body: bytes, flags: int = 0) -> Result:
     if body or len(args) != 3 or not within(args[2], 0, TTL_MS_MAX):
         return BAD_ARGS
     key, member, ttl_ms = args
@@ -241,10 +267,7 @@ def _add_once(ctx: Context, args: list[Any], body: bytes) -> Result:
     if count == INT_MAX:
         return _OVERFLOW
     value = encode_integer(count + 1)
-    if row is None or ttl_ms:
-        write(ctx, at, meta, row, value, ttl_ms, keeps_members=True)
-    else:
-        entries.rewrite(ctx, at, row, value)
+    _store(ctx, at, meta, row, value, ttl_ms=ttl_ms, flags=flags, counts=True)
     entries.add_member(ctx, at, member)
     return Code.OK, b"\x01" + value
 
@@ -256,7 +279,7 @@ def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
     return OK
 
 
-def _put_many(ctx: Context, args: list[Any], body: bytes) -> Result:
+def _put_many(ctx: Context, args: list[Any], body: bytes, flags: int = 0) -> Result:
     if len(args) % 2 == 0 or not within(args[0], 0, TTL_MS_MAX):
         return BAD_ARGS
     keys = args[1::2]
@@ -269,7 +292,7 @@ def _put_many(ctx: Context, args: list[Any], body: bytes) -> Result:
         meta = meta_of(ctx)
         at = place(meta, key)
         row, meta = claim(ctx, meta, at)
-        write(ctx, at, meta, row, value, args[0])
+        _store(ctx, at, meta, row, value, ttl_ms=args[0], flags=flags)
     return OK
 
 
@@ -305,6 +328,86 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
 }
 
 
+_LIFETIME: Final = Flags(Flag.SESSION, Flag.KEEP)
+_TTL_OR_SESSION: Final = Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION)
+_WITH_LIFETIME: Final[dict[int, Operation]] = {
+    Op.PUT_FOR: Operation(
+        "PUT_FOR",
+        KEY,
+        _TTL_OR_SESSION,
+        Flags(Flag.IF_REVISION, Flag.PREVIOUS, Flag.SESSION, Flag.KEEP),
+        Number("revision", only_with=Flag.IF_REVISION),
+        body=Body.VALUE,
+        space=Space.TAKES,
+        replaces=QueryOp.GET,
+        level=LEVEL_OF_LIFETIMES,
+        doc="Like PUT",
+    ),
+    Op.COMPARE_AND_SET_FOR: Operation(
+        "COMPARE_AND_SET_FOR",
+        KEY,
+        _TTL_OR_SESSION,
+        Length(),
+        _LIFETIME,
+        body=Body.OLD_AND_NEW,
+        space=Space.TAKES,
+        level=LEVEL_OF_LIFETIMES,
+        doc="Like COMPARE_AND_SET",
+    ),
+    Op.INCREMENT_FOR: Operation(
+        "INCREMENT_FOR",
+        KEY,
+        INTEGER,
+        Boolean("creates"),
+        _TTL_OR_SESSION,
+        _LIFETIME,
+        space=Space.TAKES,
+        level=LEVEL_OF_LIFETIMES,
+        doc="Like INCREMENT",
+    ),
+    Op.ADD_ONCE_FOR: Operation(
+        "ADD_ONCE_FOR",
+        KEY,
+        Key("member"),
+        _TTL_OR_SESSION,
+        _LIFETIME,
+        space=Space.TAKES,
+        level=LEVEL_OF_LIFETIMES,
+        doc="Like ADD_ONCE",
+    ),
+    Op.PUT_MANY_FOR: Operation(
+        "PUT_MANY_FOR",
+        _TTL_OR_SESSION,
+        _LIFETIME,
+        each=(KEY, Length()),
+        most=PUT_MANY_FOR_MAX,
+        body=Body.VALUES,
+        space=Space.TAKES,
+        level=LEVEL_OF_LIFETIMES,
+        doc="Like PUT_MANY",
+    ),
+}
+"""They are no further arguments of the older commands: only for an unknown command does an older node answer
+so that the client can ask for an upgrade."""
+
+
+def _with_lifetime(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+    operation = _WITH_LIFETIME.get(op)
+    if operation is None:
+        return _BAD_OP
+    if not operation.permits(args, body):
+        return BAD_ARGS
+    if op == Op.PUT_FOR:
+        return _put(ctx, [args[0], args[1], args[2] & ~Flag.KEEP, args[3]], body, args[2] & Flag.KEEP)
+    if op == Op.COMPARE_AND_SET_FOR:
+        return _compare_and_set(ctx, args[:3], body, args[3])
+    if op == Op.INCREMENT_FOR:
+        return _increment(ctx, args[:3], body, args[3], args[4])
+    if op == Op.ADD_ONCE_FOR:
+        return _add_once(ctx, args[:3], body, args[3])
+    return _put_many(ctx, [args[0], *args[2:]], body, args[1])
+
+
 class MapMachine(Machine):
     """The replicated half of :class:`Map`."""
 
@@ -315,7 +418,7 @@ class MapMachine(Machine):
             Op.PUT: Operation(
                 "PUT",
                 KEY,
-                Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION),
+                _TTL_OR_SESSION,
                 Flags(
                     Flag.IF_ABSENT,
                     Flag.IF_REVISION,
@@ -417,6 +520,7 @@ class MapMachine(Machine):
                 doc=CHECK.doc,
                 answer=CHECK.answer,
             ),
+            **_WITH_LIFETIME,
         },
         {
             QueryOp.GET: Operation("GET", WANTED_KEY, answer="the entry. CONDITION: none"),
@@ -461,6 +565,9 @@ class MapMachine(Machine):
         The members that ADD_ONCE has counted survive only INCREMENT and SET_TTL. A key's lock is independent
         of its entry.
 
+        The commands that end in _FOR also take flag 16, and flag 32: an entry that exists keeps its time to
+        live or session, so `ttl` and flag 16 apply only to a new one.
+
         **Events** have the encoded key.
         """,
     )
@@ -470,7 +577,7 @@ class MapMachine(Machine):
         if op == Op.PUT:  # the most frequent, called directly
             return _put(ctx, args, body)
         command = _COMMANDS.get(op)
-        return _BAD_OP if command is None else command(ctx, args, body)
+        return _with_lifetime(ctx, op, args, body) if command is None else command(ctx, args, body)
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""

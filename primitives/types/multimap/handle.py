@@ -41,7 +41,7 @@ from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
-from quorate.primitives.wire.records import U32, U64
+from quorate.primitives.wire.records import U32, U64, Answer
 
 COMPARED_MAX: Final = 100
 """A put looks for another form of its value among so many of the key's values, the oldest. Without a limit,
@@ -258,8 +258,12 @@ class Multimap(WatchedHandle, Generic[V]):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
         pairs = await encode_all(self._port, lambda item: _pair(self._codec, item), items)
         keys, values = [key for key, _ in pairs], await self._as_stored(pairs)
-        answers = await send_many(self._port, self._ref, Op.PUT, keys, values)
+        answers = await self._put_all(keys, values)
         return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
+
+    async def _put_all(self, keys: list[bytes], values: list[bytes]) -> list[Answer]:
+        put = partial(self._port.command, self._ref, Op.PUT)
+        return await send_many(self._port, self._ref, put, keys, values)
 
     async def remove(self, key: Key, value: V) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
@@ -288,7 +292,7 @@ class Multimap(WatchedHandle, Generic[V]):
         args = [data, *(len(value) for value in encoded[:end])]
         answer = await self._port.command(self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=data)
         rest = encoded[end:]
-        await send_many(self._port, self._ref, Op.PUT, [data] * len(rest), rest)
+        await self._put_all([data] * len(rest), rest)
         return int(U64.unpack(answer.result)[0])
 
     async def size(self, *, read: ReadLevel | None = None) -> int:

@@ -12,11 +12,9 @@ from quorate.primitives.handles.ranges import Bounds, Items, Ranges, append, fin
 from quorate.primitives.handles.ranges import Page as Page
 from quorate.primitives.handles.values import V
 from quorate.primitives.public import publish
-from quorate.primitives.replicated.sorted_entries import Flag
-from quorate.primitives.types.map.handle import Map, value_of_row
+from quorate.primitives.types.map.handle import Map, lifetime, value_of_row
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.codec import Key, decode_key, read_key
-from quorate.primitives.wire.durations import to_ttl_ms
 
 T = TypeVar("T")
 
@@ -119,10 +117,7 @@ class SortedMap(Map[V]):
         ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry of the session is
         removed again. With several partitions, calls that overlap may become
         visible in another order."""
-        flags = Flag.SESSION if session else 0
-        if session and ttl is not None:
-            raise ValueError("an entry lives for a time or with a session, not both")
-        more = [to_ttl_ms(ttl), flags]
+        more = [*lifetime(ttl, session)]
         key = await append(self._port, self._ref, prefix, more, self._codec.encode(value), deferred=session)
         if session:
             self._keep(key)

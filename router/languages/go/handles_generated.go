@@ -195,13 +195,16 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 // about several entries is atomic within a partition at most.
 //
 // TTL is a time to live, above 0. It counts by the cluster's replicated time: an entry never expires early,
-// but may be seen a little longer. That time stands still while the cluster is down. Putting the entry again
-// without TTL makes it permanent.
+// but may be seen a little longer. That time stands still while the cluster is down.
 //
 // An entry put with WithSession lives as long as this client's session. It disappears for all clients when
 // this client is closed or loses its lease with the entry's group; watches then report expired. The client
 // keeps the lease alive until this handle removes the entry or puts it again. The put itself fails with
 // [ErrSessionLost] if the lease is lost meanwhile.
+//
+// A write without TTL or WithSession makes the entry permanent, except Increment and AddOnce. With
+// WithKeepLifetime, an entry that exists keeps its expiry or session, so TTL and WithSession apply only to a
+// new entry. That needs feature level 13.
 //
 // Each key has a lock, whether or not it has an entry, see KeyLock. The lock is advisory: clients that do not
 // ask for it can still change the entry.
@@ -277,7 +280,7 @@ func (h Map[K, V]) Contains(ctx context.Context, key K, options ...Option) (bool
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
-var methodMap_Put = method{path: "/quorate.v1.MapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}}}
+var methodMap_Put = method{path: "/quorate.v1.MapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // Put is [Map.Put] as a step.
 func (h MapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64] {
@@ -290,12 +293,12 @@ func (h MapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64] {
 // Put sets the entry and returns its new revision. With WithSession, the entry lives as long as this client's
 // session; see Map.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) Put(ctx context.Context, key K, value V, options ...Option) (int64, error) {
 	return h.Step().Put(key, value, options...).run(ctx)
 }
 
-var methodMap_GetAndPut = method{path: "/quorate.v1.MapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}}}
+var methodMap_GetAndPut = method{path: "/quorate.v1.MapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // GetAndPut is [Map.GetAndPut] as a step.
 func (h MapSteps[K, V]) GetAndPut(key K, value V, options ...Option) OptionalStep[Entry[V]] {
@@ -307,12 +310,12 @@ func (h MapSteps[K, V]) GetAndPut(key K, value V, options ...Option) OptionalSte
 
 // GetAndPut sets the entry and returns the one it replaced, or nothing.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) GetAndPut(ctx context.Context, key K, value V, options ...Option) (Entry[V], bool, error) {
 	return h.Step().GetAndPut(key, value, options...).find(ctx)
 }
 
-var methodMap_PutIfAbsent = method{path: "/quorate.v1.MapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}}}
+var methodMap_PutIfAbsent = method{path: "/quorate.v1.MapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // PutIfAbsent is [Map.PutIfAbsent] as a step.
 func (h MapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[bool] {
@@ -322,14 +325,14 @@ func (h MapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[boo
 	return s
 }
 
-// PutIfAbsent sets the entry if there is none. Returns whether it did.
+// PutIfAbsent sets the entry if there is none. Returns whether it did. WithKeepLifetime makes no difference.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...Option) (bool, error) {
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}}}
+var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Replace is [Map.Replace] as a step.
 func (h MapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -342,12 +345,12 @@ func (h MapSteps[K, V]) Replace(key K, value V, revision int64, options ...Optio
 
 // Replace sets the entry if its value still has revision. Returns whether it did.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) Replace(ctx context.Context, key K, value V, revision int64, options ...Option) (bool, error) {
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
+var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [Map.CompareAndSet] as a step.
 func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -361,10 +364,10 @@ func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *S
 // CompareAndSet sets the entry to new if there is one and its value is old. Returns whether it did. Both
 // values together may have 1 MiB encoded.
 //
-// The order of dicts' keys does not matter. If old holds a dict with several keys and the cluster finds
-// another value, the client reads the entry to be sure, which takes one more round trip.
+// It finds an equal value in any stored form, such as a dict in another order. If the cluster finds other
+// bytes, that can take two more round trips.
 //
-// Options: [WithTTL] ([Forever]: never).
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, options ...Option) (bool, error) {
 	return h.Step().CompareAndSet(key, old, new, options...).run(ctx)
 }
@@ -379,7 +382,7 @@ func (h MapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
 }
 
 // Remove removes the entry if there is one. With WithValue or WithRevision, only if the entry has them.
-// Returns whether it did. Dicts are compared as by CompareAndSet.
+// Returns whether it did. Values are compared as by CompareAndSet.
 //
 // Options: [WithRevision], [WithValue].
 func (h Map[K, V]) Remove(ctx context.Context, key K, options ...Option) (bool, error) {
@@ -438,7 +441,7 @@ func (h Map[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (bool, 
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
 
-var methodMap_Increment = method{path: "/quorate.v1.MapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}}}
+var methodMap_Increment = method{path: "/quorate.v1.MapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Increment is [Map.Increment] as a step.
 func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
@@ -448,15 +451,19 @@ func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 }
 
 // Increment adds WithN, which may be negative, to the entry's int and returns the sum. A missing entry counts
-// as 0; without WithCreate it fails with [ErrNotFound]. The expiry stays. Fails with [ErrInvalidArgument] if
-// the value is not an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
+// as 0; without WithCreate it fails with [ErrNotFound]. Fails with [ErrInvalidArgument] if the value is not
+// an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
 //
-// Options: [WithN] (Default: 1), [WithCreate] (Default: true).
+// Without WithTTL or WithSession, the entry keeps its expiry or session. WithTTL starts again with each call.
+// For a rate limit, add WithKeepLifetime: then only the call that creates the entry starts it.
+//
+// Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
+// [WithKeepLifetime].
 func (h Map[K, V]) Increment(ctx context.Context, key K, options ...Option) (int64, error) {
 	return h.Step().Increment(key, options...).run(ctx)
 }
 
-var methodMap_AddOnce = method{path: "/quorate.v1.MapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}}}
+var methodMap_AddOnce = method{path: "/quorate.v1.MapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // AddOnce is [Map.AddOnce] as a step.
 func (h MapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added] {
@@ -469,11 +476,11 @@ func (h MapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added]
 // AddOnce adds 1 to the entry's int, unless the entry has counted member before. So it counts the parts of a
 // job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
 //
-// A missing entry counts as 0. With WithTTL, a new member lets the entry expire that many seconds from now;
-// otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put again.
-// Fails with [ErrInvalidArgument] if the value is not an int.
+// A missing entry counts as 0. A new member sets the entry's lifetime as Increment does. The entry forgets
+// its members when it is removed, expires or is put again. Fails with [ErrInvalidArgument] if the value is
+// not an int.
 //
-// Options: [WithTTL] ([Forever]: never).
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) AddOnce(ctx context.Context, key K, member K, options ...Option) (Added, error) {
 	return h.Step().AddOnce(key, member, options...).run(ctx)
 }
@@ -558,7 +565,7 @@ func (h Map[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (ma
 	return h.Step().GetMany(keys, options...).run(ctx)
 }
 
-var methodMap_PutMany = method{path: "/quorate.v1.MapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}}}
+var methodMap_PutMany = method{path: "/quorate.v1.MapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}}
 
 // PutMany is [Map.PutMany] as a step.
 func (h MapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}] {
@@ -568,9 +575,10 @@ func (h MapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}
 }
 
 // PutMany sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-// partition, and is atomic. If the call fails, some commands may have taken effect.
+// partition, and is atomic. With WithSession or WithKeepLifetime, it sets up to 80. If the call fails, some
+// commands may have taken effect.
 //
-// Options: [WithTTL] ([Forever]: never).
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) PutMany(ctx context.Context, items map[K]V, options ...Option) error {
 	return h.Step().PutMany(items, options...).do(ctx)
 }
@@ -1278,8 +1286,8 @@ func (h ValueSteps[V]) CompareAndSet(old V, new V, options ...Option) *Step[bool
 // CompareAndSet sets the value to new if it is old, where nothing also means unset. Returns whether it did.
 // Both values together may have 1 MiB encoded. To compare by revision, see Replace.
 //
-// The order of dicts' keys does not matter. If old holds a dict with several keys and the cluster finds
-// another value, the client reads the value to be sure, which takes one more round trip.
+// It finds an equal value in any stored form, such as a dict in another order. If the cluster finds other
+// bytes, that can take two more round trips.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Value[V]) CompareAndSet(ctx context.Context, old V, new V, options ...Option) (bool, error) {
@@ -4581,7 +4589,7 @@ func (h SortedMap[K, V]) Contains(ctx context.Context, key K, options ...Option)
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
-var methodSortedMap_Put = method{path: "/quorate.v1.SortedMapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}}}
+var methodSortedMap_Put = method{path: "/quorate.v1.SortedMapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // Put is [SortedMap.Put] as a step.
 func (h SortedMapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64] {
@@ -4594,12 +4602,12 @@ func (h SortedMapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64
 // Put sets the entry and returns its new revision. With WithSession, the entry lives as long as this client's
 // session; see Map.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) Put(ctx context.Context, key K, value V, options ...Option) (int64, error) {
 	return h.Step().Put(key, value, options...).run(ctx)
 }
 
-var methodSortedMap_GetAndPut = method{path: "/quorate.v1.SortedMapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}}}
+var methodSortedMap_GetAndPut = method{path: "/quorate.v1.SortedMapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // GetAndPut is [SortedMap.GetAndPut] as a step.
 func (h SortedMapSteps[K, V]) GetAndPut(key K, value V, options ...Option) OptionalStep[Entry[V]] {
@@ -4611,12 +4619,12 @@ func (h SortedMapSteps[K, V]) GetAndPut(key K, value V, options ...Option) Optio
 
 // GetAndPut sets the entry and returns the one it replaced, or nothing.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) GetAndPut(ctx context.Context, key K, value V, options ...Option) (Entry[V], bool, error) {
 	return h.Step().GetAndPut(key, value, options...).find(ctx)
 }
 
-var methodSortedMap_PutIfAbsent = method{path: "/quorate.v1.SortedMapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}}}
+var methodSortedMap_PutIfAbsent = method{path: "/quorate.v1.SortedMapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // PutIfAbsent is [SortedMap.PutIfAbsent] as a step.
 func (h SortedMapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[bool] {
@@ -4626,14 +4634,14 @@ func (h SortedMapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *St
 	return s
 }
 
-// PutIfAbsent sets the entry if there is none. Returns whether it did.
+// PutIfAbsent sets the entry if there is none. Returns whether it did. WithKeepLifetime makes no difference.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...Option) (bool, error) {
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}}}
+var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Replace is [SortedMap.Replace] as a step.
 func (h SortedMapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -4646,12 +4654,12 @@ func (h SortedMapSteps[K, V]) Replace(key K, value V, revision int64, options ..
 
 // Replace sets the entry if its value still has revision. Returns whether it did.
 //
-// Options: [WithTTL] ([Forever]: never), [WithSession].
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) Replace(ctx context.Context, key K, value V, revision int64, options ...Option) (bool, error) {
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
+var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [SortedMap.CompareAndSet] as a step.
 func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -4665,10 +4673,10 @@ func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Opti
 // CompareAndSet sets the entry to new if there is one and its value is old. Returns whether it did. Both
 // values together may have 1 MiB encoded.
 //
-// The order of dicts' keys does not matter. If old holds a dict with several keys and the cluster finds
-// another value, the client reads the entry to be sure, which takes one more round trip.
+// It finds an equal value in any stored form, such as a dict in another order. If the cluster finds other
+// bytes, that can take two more round trips.
 //
-// Options: [WithTTL] ([Forever]: never).
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, options ...Option) (bool, error) {
 	return h.Step().CompareAndSet(key, old, new, options...).run(ctx)
 }
@@ -4683,7 +4691,7 @@ func (h SortedMapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
 }
 
 // Remove removes the entry if there is one. With WithValue or WithRevision, only if the entry has them.
-// Returns whether it did. Dicts are compared as by CompareAndSet.
+// Returns whether it did. Values are compared as by CompareAndSet.
 //
 // Options: [WithRevision], [WithValue].
 func (h SortedMap[K, V]) Remove(ctx context.Context, key K, options ...Option) (bool, error) {
@@ -4742,7 +4750,7 @@ func (h SortedMap[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
 
-var methodSortedMap_Increment = method{path: "/quorate.v1.SortedMapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}}}
+var methodSortedMap_Increment = method{path: "/quorate.v1.SortedMapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Increment is [SortedMap.Increment] as a step.
 func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
@@ -4752,15 +4760,19 @@ func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 }
 
 // Increment adds WithN, which may be negative, to the entry's int and returns the sum. A missing entry counts
-// as 0; without WithCreate it fails with [ErrNotFound]. The expiry stays. Fails with [ErrInvalidArgument] if
-// the value is not an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
+// as 0; without WithCreate it fails with [ErrNotFound]. Fails with [ErrInvalidArgument] if the value is not
+// an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
 //
-// Options: [WithN] (Default: 1), [WithCreate] (Default: true).
+// Without WithTTL or WithSession, the entry keeps its expiry or session. WithTTL starts again with each call.
+// For a rate limit, add WithKeepLifetime: then only the call that creates the entry starts it.
+//
+// Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
+// [WithKeepLifetime].
 func (h SortedMap[K, V]) Increment(ctx context.Context, key K, options ...Option) (int64, error) {
 	return h.Step().Increment(key, options...).run(ctx)
 }
 
-var methodSortedMap_AddOnce = method{path: "/quorate.v1.SortedMapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}}}
+var methodSortedMap_AddOnce = method{path: "/quorate.v1.SortedMapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // AddOnce is [SortedMap.AddOnce] as a step.
 func (h SortedMapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added] {
@@ -4773,11 +4785,11 @@ func (h SortedMapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[
 // AddOnce adds 1 to the entry's int, unless the entry has counted member before. So it counts the parts of a
 // job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
 //
-// A missing entry counts as 0. With WithTTL, a new member lets the entry expire that many seconds from now;
-// otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put again.
-// Fails with [ErrInvalidArgument] if the value is not an int.
+// A missing entry counts as 0. A new member sets the entry's lifetime as Increment does. The entry forgets
+// its members when it is removed, expires or is put again. Fails with [ErrInvalidArgument] if the value is
+// not an int.
 //
-// Options: [WithTTL] ([Forever]: never).
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) AddOnce(ctx context.Context, key K, member K, options ...Option) (Added, error) {
 	return h.Step().AddOnce(key, member, options...).run(ctx)
 }
@@ -4862,7 +4874,7 @@ func (h SortedMap[K, V]) GetMany(ctx context.Context, keys []K, options ...Optio
 	return h.Step().GetMany(keys, options...).run(ctx)
 }
 
-var methodSortedMap_PutMany = method{path: "/quorate.v1.SortedMapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}}}
+var methodSortedMap_PutMany = method{path: "/quorate.v1.SortedMapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}}
 
 // PutMany is [SortedMap.PutMany] as a step.
 func (h SortedMapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}] {
@@ -4872,9 +4884,10 @@ func (h SortedMapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[st
 }
 
 // PutMany sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-// partition, and is atomic. If the call fails, some commands may have taken effect.
+// partition, and is atomic. With WithSession or WithKeepLifetime, it sets up to 80. If the call fails, some
+// commands may have taken effect.
 //
-// Options: [WithTTL] ([Forever]: never).
+// Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) PutMany(ctx context.Context, items map[K]V, options ...Option) error {
 	return h.Step().PutMany(items, options...).do(ctx)
 }

@@ -89,6 +89,11 @@ func WithInitial() Option {
 	return Option{"WithInitial", true}
 }
 
+// WithKeepLifetime is an option of the calls that list it, which say what it does.
+func WithKeepLifetime() Option {
+	return Option{"WithKeepLifetime", true}
+}
+
 // WithKey is an option of the calls that list it, which say what it does.
 func WithKey(it any) Option {
 	return Option{"WithKey", it}

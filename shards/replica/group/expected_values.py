@@ -58,6 +58,8 @@ _EXPECTING: Final[dict[int, _Expecting]] = {
     MapMachine.TYPE << 8 | mapops.Op.COMPARE_AND_SET: _Expecting(mapops.QueryOp.GET, 1, 2),
     SortedMapMachine.TYPE << 8 | mapops.Op.REMOVE: _Expecting(mapops.QueryOp.GET, 1, 0),
     SortedMapMachine.TYPE << 8 | mapops.Op.COMPARE_AND_SET: _Expecting(mapops.QueryOp.GET, 1, 2),
+    MapMachine.TYPE << 8 | mapops.Op.COMPARE_AND_SET_FOR: _Expecting(mapops.QueryOp.GET, 1, 2),
+    SortedMapMachine.TYPE << 8 | mapops.Op.COMPARE_AND_SET_FOR: _Expecting(mapops.QueryOp.GET, 1, 2),
     ValueMachine.TYPE << 8 | valueops.Op.COMPARE_AND_SET: _Expecting(valueops.QueryOp.GET, 0, 1),
 }
 """By type and operation."""

@@ -84,6 +84,7 @@ async def put(
     /,
     *,
     ttl: Seconds | None = None,
+    keep_lifetime: Flag = False,
     prev: Flag = False,
     if_absent: Annotated[Flag, Condition] = False,
     if_revision: Annotated[Revision | None, Condition] = None,
@@ -101,15 +102,21 @@ async def put(
     if if_absent:
         return met({"key": key}, await entries.put_if_absent(key, value, ttl=ttl))
     if if_revision is not None:
-        return met({"key": key}, await entries.replace(key, value, revision=if_revision, ttl=ttl))
+        return met(
+            {"key": key},
+            await entries.replace(key, value, revision=if_revision, ttl=ttl, keep_lifetime=keep_lifetime),
+        )
     if if_value is not ABSENT:
-        return met({"key": key}, await entries.compare_and_set(key, if_value, value, ttl=ttl))
+        return met(
+            {"key": key},
+            await entries.compare_and_set(key, if_value, value, ttl=ttl, keep_lifetime=keep_lifetime),
+        )
     if prev:
-        old = await entries.get_and_put(key, value, ttl=ttl)
+        old = await entries.get_and_put(key, value, ttl=ttl, keep_lifetime=keep_lifetime)
         if old is None:
             return Answer({"key": key, "previous": None})
         return Answer({"key": key, "previous": _parts(old)}, show(old.value))
-    return answer_with(key=key, revision=await entries.put(key, value, ttl=ttl))
+    return answer_with(key=key, revision=await entries.put(key, value, ttl=ttl, keep_lifetime=keep_lifetime))
 
 
 @commands.query
@@ -189,7 +196,15 @@ async def set_ttl(
 
 
 @commands.create
-async def increment(entries: Map, key: KeyArgument, number: Whole = 1, /) -> Answer:
+async def increment(
+    entries: Map,
+    key: KeyArgument,
+    number: Whole = 1,
+    /,
+    *,
+    ttl: Seconds | None = None,
+    keep_lifetime: Flag = False,
+) -> Answer:
     """Add a number to the integer of a key, and print the sum.
 
     A key that does not exist counts as 0.
@@ -199,11 +214,15 @@ async def increment(entries: Map, key: KeyArgument, number: Whole = 1, /) -> Ans
     number
         The number to add; it may be negative.
     """
-    return answer_with(key=key, value=await entries.increment(key, number))
+    return answer_with(
+        key=key, value=await entries.increment(key, number, ttl=ttl, keep_lifetime=keep_lifetime)
+    )
 
 
 @commands.create
-async def add_once(entries: Map, key: KeyArgument, member: str, /, *, ttl: Seconds | None = None) -> Answer:
+async def add_once(
+    entries: Map, key: KeyArgument, member: str, /, *, ttl: Seconds | None = None, keep_lifetime: Flag = False
+) -> Answer:
     """Count a member in the integer of a key, unless it was counted before, and print the count.
 
     Parameters
@@ -213,7 +232,7 @@ async def add_once(entries: Map, key: KeyArgument, member: str, /, *, ttl: Secon
     ttl
         If the member is new, the key expires after this long.
     """
-    added = await entries.add_once(key, member, ttl=ttl)
+    added = await entries.add_once(key, member, ttl=ttl, keep_lifetime=keep_lifetime)
     return Answer({"key": key, "count": added.count, "is_new": added.is_new}, str(added.count))
 
 

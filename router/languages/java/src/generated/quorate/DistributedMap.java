@@ -31,13 +31,18 @@ import java.util.function.UnaryOperator;
  *
  * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
  * time: an entry never expires early, but may be seen a little longer. That time stands still while
- * the cluster is down. Putting the entry again without <code>ttl</code> makes it permanent.
+ * the cluster is down.
  *
  * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
  * disappears for all clients when this client is closed or loses its lease with the entry's group;
  * watches then report <code>expired</code>. The client keeps the lease alive until this handle
  * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
  * lost meanwhile.
+ *
+ * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
+ * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
+ * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
+ * new entry. That needs feature level 13.
  *
  * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
  * advisory: clients that do not ask for it can still change the entry.
@@ -106,7 +111,8 @@ public final class DistributedMap<K, V> {
      * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
      * this client's session; see <code>DistributedMap</code>.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public long put(K key, V value, Option... options) {
         return step().put(key, value, options).call();
@@ -115,16 +121,19 @@ public final class DistributedMap<K, V> {
     /**
      * Sets the entry and returns the one it replaced, or nothing.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public Optional<Entry<V>> getAndPut(K key, V value, Option... options) {
         return step().getAndPut(key, value, options).call();
     }
 
     /**
-     * Sets the entry if there is none. Returns whether it did.
+     * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
+     * difference.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public boolean putIfAbsent(K key, V value, Option... options) {
         return step().putIfAbsent(key, value, options).call();
@@ -133,7 +142,8 @@ public final class DistributedMap<K, V> {
     /**
      * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public boolean replace(K key, V value, long revision, Option... options) {
         return step().replace(key, value, revision, options).call();
@@ -143,11 +153,11 @@ public final class DistributedMap<K, V> {
      * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
      * whether it did. Both values together may have 1 MiB encoded.
      *
-     * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-     * the cluster finds another value, the client reads the entry to be sure, which takes one more round
-     * trip.
+     * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+     * finds other bytes, that can take two more round trips.
      *
-     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public boolean compareAndSet(K key, V old, V updated, Option... options) {
         return step().compareAndSet(key, old, updated, options).call();
@@ -155,7 +165,7 @@ public final class DistributedMap<K, V> {
 
     /**
      * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-     * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+     * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
      *
      * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
      */
@@ -202,11 +212,16 @@ public final class DistributedMap<K, V> {
 
     /**
      * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-     * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+     * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
      * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
      * beyond 64 bits; then nothing changes.
      *
-     * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+     * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
+     * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
+     * only the call that creates the entry starts it.
+     *
+     * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
+     * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public long increment(K key, Option... options) {
         return step().increment(key, options).call();
@@ -217,11 +232,12 @@ public final class DistributedMap<K, V> {
      * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
      * like a key.
      *
-     * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
-     * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-     * expires or is put again. Throws InvalidArgumentException if the value is not an int.
+     * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
+     * does. The entry forgets its members when it is removed, expires or is put again. Throws
+     * InvalidArgumentException if the value is not an int.
      *
-     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public Added addOnce(K key, K member, Option... options) {
         return step().addOnce(key, member, options).call();
@@ -282,9 +298,11 @@ public final class DistributedMap<K, V> {
 
     /**
      * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-     * partition, and is atomic. If the call fails, some commands may have taken effect.
+     * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
+     * If the call fails, some commands may have taken effect.
      *
-     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public void putMany(Map<K, V> items, Option... options) {
         step().putMany(items, options).call();
@@ -453,7 +471,8 @@ public final class DistributedMap<K, V> {
          * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
          * this client's session; see <code>DistributedMap</code>.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Long> put(K key, V value, Option... options) {
             return step().put(key, value, options).start();
@@ -462,16 +481,19 @@ public final class DistributedMap<K, V> {
         /**
          * Sets the entry and returns the one it replaced, or nothing.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Optional<Entry<V>>> getAndPut(K key, V value, Option... options) {
             return step().getAndPut(key, value, options).start();
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did.
+         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
+         * difference.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Boolean> putIfAbsent(K key, V value, Option... options) {
             return step().putIfAbsent(key, value, options).start();
@@ -480,7 +502,8 @@ public final class DistributedMap<K, V> {
         /**
          * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Boolean> replace(K key, V value, long revision, Option... options) {
             return step().replace(key, value, revision, options).start();
@@ -490,11 +513,11 @@ public final class DistributedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-         * the cluster finds another value, the client reads the entry to be sure, which takes one more round
-         * trip.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+         * finds other bytes, that can take two more round trips.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Boolean> compareAndSet(K key, V old, V updated, Option... options) {
             return step().compareAndSet(key, old, updated, options).start();
@@ -502,7 +525,7 @@ public final class DistributedMap<K, V> {
 
         /**
          * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -549,11 +572,16 @@ public final class DistributedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
          * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
          * beyond 64 bits; then nothing changes.
          *
-         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
+         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
+         * only the call that creates the entry starts it.
+         *
+         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
+         * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Long> increment(K key, Option... options) {
             return step().increment(key, options).start();
@@ -564,11 +592,12 @@ public final class DistributedMap<K, V> {
          * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
          * like a key.
          *
-         * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
-         * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
+         * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
+         * does. The entry forgets its members when it is removed, expires or is put again. Throws
+         * InvalidArgumentException if the value is not an int.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Added> addOnce(K key, K member, Option... options) {
             return step().addOnce(key, member, options).start();
@@ -629,9 +658,11 @@ public final class DistributedMap<K, V> {
 
         /**
          * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. If the call fails, some commands may have taken effect.
+         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
+         * If the call fails, some commands may have taken effect.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Void> putMany(Map<K, V> items, Option... options) {
             return step().putMany(items, options).start();
@@ -728,7 +759,8 @@ public final class DistributedMap<K, V> {
          * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
          * this client's session; see <code>DistributedMap</code>.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Long> put(K key, V value, Option... options) {
             return new Request(target, "/quorate.v1.MapService/Put", Request.Mode.WRITE, options)
@@ -736,6 +768,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -743,7 +776,8 @@ public final class DistributedMap<K, V> {
         /**
          * Sets the entry and returns the one it replaced, or nothing.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Optional<Entry<V>>> getAndPut(K key, V value, Option... options) {
             return new Request(target, "/quorate.v1.MapService/GetAndPut", Request.Mode.WRITE, options)
@@ -751,14 +785,17 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did.
+         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
+         * difference.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Boolean> putIfAbsent(K key, V value, Option... options) {
             return new Request(target, "/quorate.v1.MapService/PutIfAbsent", Request.Mode.WRITE, options)
@@ -766,6 +803,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -773,7 +811,8 @@ public final class DistributedMap<K, V> {
         /**
          * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Boolean> replace(K key, V value, long revision, Option... options) {
             return new Request(target, "/quorate.v1.MapService/Replace", Request.Mode.WRITE, options)
@@ -782,6 +821,7 @@ public final class DistributedMap<K, V> {
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.SECONDS, "ttl")
                 .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -790,11 +830,11 @@ public final class DistributedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-         * the cluster finds another value, the client reads the entry to be sure, which takes one more round
-         * trip.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+         * finds other bytes, that can take two more round trips.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Boolean> compareAndSet(K key, V old, V updated, Option... options) {
             return new Request(target, "/quorate.v1.MapService/CompareAndSet", Request.Mode.WRITE, options)
@@ -802,6 +842,8 @@ public final class DistributedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
+                .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .compares(v, 0, 2, 3,
                     new Comparison.Reader("/quorate.v1.MapService/Get", 3, false))
@@ -810,7 +852,7 @@ public final class DistributedMap<K, V> {
 
         /**
          * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -875,17 +917,25 @@ public final class DistributedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
          * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
          * beyond 64 bits; then nothing changes.
          *
-         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
+         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
+         * only the call that creates the entry starts it.
+         *
+         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
+         * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Long> increment(K key, Option... options) {
             return new Request(target, "/quorate.v1.MapService/Increment", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "n")
                 .option(4, Codec.BOOL, "create")
+                .option(5, Codec.SECONDS, "ttl")
+                .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -895,17 +945,20 @@ public final class DistributedMap<K, V> {
          * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
          * like a key.
          *
-         * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
-         * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
+         * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
+         * does. The entry forgets its members when it is removed, expires or is put again. Throws
+         * InvalidArgumentException if the value is not an int.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Added> addOnce(K key, K member, Option... options) {
             return new Request(target, "/quorate.v1.MapService/AddOnce", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, k, member, "member")
                 .option(4, Codec.SECONDS, "ttl")
+                .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Wire.ofAdded()));
         }
@@ -981,14 +1034,18 @@ public final class DistributedMap<K, V> {
 
         /**
          * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. If the call fails, some commands may have taken effect.
+         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
+         * If the call fails, some commands may have taken effect.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Void> putMany(Map<K, V> items, Option... options) {
             return new Request(target, "/quorate.v1.MapService/PutMany", Request.Mode.WRITE, options)
                 .split(2, Wire.ofKeyValuePair(k, v), items.entrySet())
                 .option(3, Codec.SECONDS, "ttl")
+                .option(4, Codec.BOOL, "session")
+                .option(5, Codec.BOOL, "keepLifetime")
                 .step(in -> null);
         }
 

@@ -287,7 +287,8 @@ public final class DistributedSortedMap<K, V> {
      * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
      * this client's session; see <code>DistributedMap</code>.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public long put(K key, V value, Option... options) {
         return step().put(key, value, options).call();
@@ -296,16 +297,19 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Sets the entry and returns the one it replaced, or nothing.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public Optional<Entry<V>> getAndPut(K key, V value, Option... options) {
         return step().getAndPut(key, value, options).call();
     }
 
     /**
-     * Sets the entry if there is none. Returns whether it did.
+     * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
+     * difference.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public boolean putIfAbsent(K key, V value, Option... options) {
         return step().putIfAbsent(key, value, options).call();
@@ -314,7 +318,8 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
      *
-     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public boolean replace(K key, V value, long revision, Option... options) {
         return step().replace(key, value, revision, options).call();
@@ -324,11 +329,11 @@ public final class DistributedSortedMap<K, V> {
      * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
      * whether it did. Both values together may have 1 MiB encoded.
      *
-     * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-     * the cluster finds another value, the client reads the entry to be sure, which takes one more round
-     * trip.
+     * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+     * finds other bytes, that can take two more round trips.
      *
-     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public boolean compareAndSet(K key, V old, V updated, Option... options) {
         return step().compareAndSet(key, old, updated, options).call();
@@ -336,7 +341,7 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-     * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+     * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
      *
      * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
      */
@@ -383,11 +388,16 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-     * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+     * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
      * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
      * beyond 64 bits; then nothing changes.
      *
-     * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+     * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
+     * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
+     * only the call that creates the entry starts it.
+     *
+     * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
+     * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public long increment(K key, Option... options) {
         return step().increment(key, options).call();
@@ -398,11 +408,12 @@ public final class DistributedSortedMap<K, V> {
      * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
      * like a key.
      *
-     * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
-     * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-     * expires or is put again. Throws InvalidArgumentException if the value is not an int.
+     * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
+     * does. The entry forgets its members when it is removed, expires or is put again. Throws
+     * InvalidArgumentException if the value is not an int.
      *
-     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public Added addOnce(K key, K member, Option... options) {
         return step().addOnce(key, member, options).call();
@@ -463,9 +474,11 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-     * partition, and is atomic. If the call fails, some commands may have taken effect.
+     * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
+     * If the call fails, some commands may have taken effect.
      *
-     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+     * <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
     public void putMany(Map<K, V> items, Option... options) {
         step().putMany(items, options).call();
@@ -715,7 +728,8 @@ public final class DistributedSortedMap<K, V> {
          * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
          * this client's session; see <code>DistributedMap</code>.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Long> put(K key, V value, Option... options) {
             return step().put(key, value, options).start();
@@ -724,16 +738,19 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Sets the entry and returns the one it replaced, or nothing.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Optional<Entry<V>>> getAndPut(K key, V value, Option... options) {
             return step().getAndPut(key, value, options).start();
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did.
+         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
+         * difference.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Boolean> putIfAbsent(K key, V value, Option... options) {
             return step().putIfAbsent(key, value, options).start();
@@ -742,7 +759,8 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Boolean> replace(K key, V value, long revision, Option... options) {
             return step().replace(key, value, revision, options).start();
@@ -752,11 +770,11 @@ public final class DistributedSortedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-         * the cluster finds another value, the client reads the entry to be sure, which takes one more round
-         * trip.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+         * finds other bytes, that can take two more round trips.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Boolean> compareAndSet(K key, V old, V updated, Option... options) {
             return step().compareAndSet(key, old, updated, options).start();
@@ -764,7 +782,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -811,11 +829,16 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
          * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
          * beyond 64 bits; then nothing changes.
          *
-         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
+         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
+         * only the call that creates the entry starts it.
+         *
+         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
+         * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Long> increment(K key, Option... options) {
             return step().increment(key, options).start();
@@ -826,11 +849,12 @@ public final class DistributedSortedMap<K, V> {
          * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
          * like a key.
          *
-         * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
-         * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
+         * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
+         * does. The entry forgets its members when it is removed, expires or is put again. Throws
+         * InvalidArgumentException if the value is not an int.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Added> addOnce(K key, K member, Option... options) {
             return step().addOnce(key, member, options).start();
@@ -891,9 +915,11 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. If the call fails, some commands may have taken effect.
+         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
+         * If the call fails, some commands may have taken effect.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public CompletableFuture<Void> putMany(Map<K, V> items, Option... options) {
             return step().putMany(items, options).start();
@@ -1149,7 +1175,8 @@ public final class DistributedSortedMap<K, V> {
          * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
          * this client's session; see <code>DistributedMap</code>.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Long> put(K key, V value, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/Put", Request.Mode.WRITE, options)
@@ -1157,6 +1184,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -1164,7 +1192,8 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Sets the entry and returns the one it replaced, or nothing.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Optional<Entry<V>>> getAndPut(K key, V value, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/GetAndPut", Request.Mode.WRITE, options)
@@ -1172,14 +1201,17 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did.
+         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
+         * difference.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Boolean> putIfAbsent(K key, V value, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/PutIfAbsent", Request.Mode.WRITE, options)
@@ -1187,6 +1219,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -1194,7 +1227,8 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
          *
-         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Boolean> replace(K key, V value, long revision, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/Replace", Request.Mode.WRITE, options)
@@ -1203,6 +1237,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.SECONDS, "ttl")
                 .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -1211,11 +1246,11 @@ public final class DistributedSortedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-         * the cluster finds another value, the client reads the entry to be sure, which takes one more round
-         * trip.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+         * finds other bytes, that can take two more round trips.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Boolean> compareAndSet(K key, V old, V updated, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/CompareAndSet", Request.Mode.WRITE, options)
@@ -1223,6 +1258,8 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
+                .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .compares(v, 0, 2, 3,
                     new Comparison.Reader("/quorate.v1.SortedMapService/Get", 3, false))
@@ -1231,7 +1268,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -1296,17 +1333,25 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
          * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
          * beyond 64 bits; then nothing changes.
          *
-         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
+         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
+         * only the call that creates the entry starts it.
+         *
+         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
+         * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Long> increment(K key, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/Increment", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "n")
                 .option(4, Codec.BOOL, "create")
+                .option(5, Codec.SECONDS, "ttl")
+                .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -1316,17 +1361,20 @@ public final class DistributedSortedMap<K, V> {
          * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
          * like a key.
          *
-         * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
-         * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
+         * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
+         * does. The entry forgets its members when it is removed, expires or is put again. Throws
+         * InvalidArgumentException if the value is not an int.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Added> addOnce(K key, K member, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/AddOnce", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, k, member, "member")
                 .option(4, Codec.SECONDS, "ttl")
+                .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Wire.ofAdded()));
         }
@@ -1402,14 +1450,18 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. If the call fails, some commands may have taken effect.
+         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
+         * If the call fails, some commands may have taken effect.
          *
-         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
+         * <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
         public Step<Void> putMany(Map<K, V> items, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/PutMany", Request.Mode.WRITE, options)
                 .split(2, Wire.ofKeyValuePair(k, v), items.entrySet())
                 .option(3, Codec.SECONDS, "ttl")
+                .option(4, Codec.BOOL, "session")
+                .option(5, Codec.BOOL, "keepLifetime")
                 .step(in -> null);
         }
 

@@ -88,9 +88,8 @@ public final class DistributedValue<V> {
      * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
      * <code>replace</code>.
      *
-     * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-     * the cluster finds another value, the client reads the value to be sure, which takes one more round
-     * trip.
+     * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+     * finds other bytes, that can take two more round trips.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -238,9 +237,8 @@ public final class DistributedValue<V> {
          * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
          * <code>replace</code>.
          *
-         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-         * the cluster finds another value, the client reads the value to be sure, which takes one more round
-         * trip.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+         * finds other bytes, that can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -376,9 +374,8 @@ public final class DistributedValue<V> {
          * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
          * <code>replace</code>.
          *
-         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
-         * the cluster finds another value, the client reads the value to be sure, which takes one more round
-         * trip.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
+         * finds other bytes, that can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */

@@ -156,6 +156,13 @@ public final class Option {
     }
 
     /**
+     * The argument <code>keepLifetime</code>, which each method that has it describes.
+     */
+    public static Option keepLifetime(boolean keepLifetime) {
+        return new Option("keepLifetime", keepLifetime);
+    }
+
+    /**
      * The argument <code>key</code>, which each method that has it describes.
      */
     public static Option key(Object key) {

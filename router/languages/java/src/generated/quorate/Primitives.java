@@ -59,13 +59,18 @@ public class Primitives {
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
      * time: an entry never expires early, but may be seen a little longer. That time stands still while
-     * the cluster is down. Putting the entry again without <code>ttl</code> makes it permanent.
+     * the cluster is down.
      *
      * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
      * disappears for all clients when this client is closed or loses its lease with the entry's group;
      * watches then report <code>expired</code>. The client keeps the lease alive until this handle
      * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
      * lost meanwhile.
+     *
+     * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
+     * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
+     * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
+     * new entry. That needs feature level 13.
      *
      * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
      * advisory: clients that do not ask for it can still change the entry.
@@ -113,13 +118,18 @@ public class Primitives {
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
      * time: an entry never expires early, but may be seen a little longer. That time stands still while
-     * the cluster is down. Putting the entry again without <code>ttl</code> makes it permanent.
+     * the cluster is down.
      *
      * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
      * disappears for all clients when this client is closed or loses its lease with the entry's group;
      * watches then report <code>expired</code>. The client keeps the lease alive until this handle
      * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
      * lost meanwhile.
+     *
+     * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
+     * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
+     * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
+     * new entry. That needs feature level 13.
      *
      * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
      * advisory: clients that do not ask for it can still change the entry.
