@@ -10,7 +10,9 @@ import inspect
 import os
 import re
 import secrets
+import threading
 from collections.abc import AsyncIterator, Generator, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from unittest import TestCase
 
@@ -26,6 +28,8 @@ _RUNS: Final = pytest.StashKey[dict[str, int]]()
 """How often each test has got a namespace."""
 _CLIENT: Final = pytest.StashKey[object]()
 """The value of a test's ``quorate_client``."""
+_PLAIN: Final = pytest.StashKey[set[str]]()
+"""The names of a test's fixtures that are not async."""
 
 
 @pytest.fixture(scope="session")
@@ -63,7 +67,7 @@ def quorate_url(quorate_cluster: Cluster, quorate_namespace: str) -> str:
 @pytest.fixture
 def quorate_client(quorate_cluster: Cluster, request: pytest.FixtureRequest) -> Any:
     """A client in the test's namespace: a quorate.Client in async tests, a quorate.blocking.Client in
-    others. A fixture that is not async always gets a quorate.blocking.Client."""
+    others. In a fixture that is not async its calls block, but a test can await what the fixture returns."""
     client = request.node.stash[_CLIENT] = request.getfixturevalue(_client_fixture(request.node))
     return client
 
@@ -75,22 +79,42 @@ def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, 
     functions = fixturedef.func, inspect.unwrap(fixturedef.func)
     if not any(inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one) for one in functions):
         find = request.getfixturevalue
+        request.node.stash.setdefault(_PLAIN, set()).add(fixturedef.argname)
 
         def find_for_plain(argname: str) -> Any:
             value = find(argname)
             is_ours = argname == "quorate_client" and value is request.node.stash.get(_CLIENT, _CLIENT)
-            return find("_quorate_blocking_client") if is_ours else value
+            return find(_plain_client_fixture(request, fixturedef)) if is_ours else value
 
         request.getfixturevalue = find_for_plain  # This request belongs to the one fixture.
     yield
 
 
-def _client_fixture(item: pytest.Item) -> str:
-    """The fixture with a client for the event loop that runs ``item``."""
+def _plain_client_fixture(request: pytest.FixtureRequest, fixturedef: Any) -> str:
+    """The fixture with the client for a plain fixture."""
+    from quorate.ops.testing.awaited import awaited_fixtures
+
+    parameter = inspect.signature(fixturedef.func).parameters.get("quorate_client")
+    may_be_async = parameter is not None and "blocking" not in str(parameter.annotation).lower()
+    if may_be_async and _client_fixture(request.node) != "_quorate_blocking_client":
+        plugins = [plugin for _, plugin in request.config.pluginmanager.list_name_plugin()]
+        modules = filter(inspect.ismodule, [request.module, *reversed(plugins)])
+        scopes = [vars(one) for one in (*inspect.getmro(request.cls or object), *modules)]
+        if fixturedef.argname in awaited_fixtures(_test_function(request.node), scopes):
+            return "_quorate_either_client"
+    return "_quorate_blocking_client"
+
+
+def _test_function(item: pytest.Item) -> Any:
     function: Any = getattr(item, "function", None)
     if hasattr(function, "hypothesis"):
-        function = inspect.unwrap(function.hypothesis.inner_test, stop=inspect.iscoroutinefunction)
-    if not inspect.iscoroutinefunction(function):
+        return inspect.unwrap(function.hypothesis.inner_test, stop=inspect.iscoroutinefunction)
+    return function
+
+
+def _client_fixture(item: pytest.Item) -> str:
+    """The fixture with a client for the event loop that runs ``item``."""
+    if not inspect.iscoroutinefunction(_test_function(item)):
         return "_quorate_blocking_client"
     if isinstance(getattr(item, "instance", None), TestCase):  # Only its plain fixtures can ask for one.
         return "_quorate_blocking_client"
@@ -118,6 +142,22 @@ async def _quorate_async_client(quorate_cluster: Cluster, quorate_namespace: str
 def _quorate_blocking_client(quorate_cluster: Cluster, quorate_namespace: str) -> Iterator[blocking.Client]:
     with quorate_cluster.blocking_client(namespace=quorate_namespace) as client:
         yield client
+
+
+@pytest.fixture
+def _quorate_test_client(request: pytest.FixtureRequest) -> object:
+    """pytest-trio opens the async client only for fixtures that have it as an argument."""
+    return request.node.stash[_CLIENT]
+
+
+@pytest.fixture
+def _quorate_either_client(
+    _quorate_blocking_client: blocking.Client, _quorate_test_client: Client, request: pytest.FixtureRequest
+) -> object:
+    from quorate.ops.testing.either import Either, can_await
+
+    is_async = partial(can_await, threading.current_thread(), request.node.stash[_PLAIN])
+    return Either(_quorate_blocking_client, _quorate_test_client, is_async)
 
 
 @pytest.hookimpl(hookwrapper=True)

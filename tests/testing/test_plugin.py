@@ -81,6 +81,49 @@ ASYNCHRONOUS = """
         assert isinstance(asked, quorate.blocking.Client)
         assert await quorate_client.map("stock").increment("apples", -1) == 2
 
+    @pytest.fixture
+    def users(quorate_client):
+        return quorate_client.map("users")
+
+    @pytest.fixture
+    def guard(quorate_client):
+        with quorate_client.lock("guard"):
+            quorate_client.map("users").put("ann", 1)
+        return quorate_client.lock("guard")
+
+    @pytest.fixture
+    def app(users):
+        users.put("bob", 2)
+        yield dict(users=users)
+        assert users.get("bob") == 3
+
+    @pytest.fixture
+    def new_user(quorate_client):
+        return lambda name: quorate_client.map("users").put_if_absent(name, 0) and name
+
+    {mark}
+    async def test_what_plain_fixtures_return_can_be_awaited(app, guard) -> None:
+        found = app["users"]
+        assert isinstance(found, quorate.Map)
+        async with guard:
+            assert await found.increment("bob", await found.get("ann")) == 3
+
+    {mark}
+    async def test_it_blocks_unless_it_is_awaited(users, new_user, quorate_client) -> None:
+        name = new_user("ann")
+        users.put(name, users.get(name) + 1)
+        assert await quorate_client.map("users").increment(name, users.get(name)) == 2
+
+    @pytest.fixture
+    def handler(quorate_client: quorate.blocking.Client):
+        async def handle():
+            return quorate_client.counter("calls").increment()
+        return handle
+
+    {mark}
+    async def test_an_annotation_keeps_it_blocking(handler) -> None:
+        assert await handler() == 1
+
     @{fixture}
     async def service(quorate_client: quorate.Client) -> AsyncIterator[quorate.Counter]:
         counter = quorate_client.counter("calls")
@@ -133,14 +176,14 @@ def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
                 "import pytest_asyncio",
             )
         )
-    assert "15 passed" in run(tmp_path)
+    assert "30 passed" in run(tmp_path)
 
 
 @pytest.mark.long("scenarios")
 def test_workers_have_clusters_of_their_own_and_auto_mode_needs_no_marks(tmp_path: Path) -> None:
     for number in range(2):
         (tmp_path / f"test_{number}.py").write_text(asynchronous(""))
-    assert "4 passed" in run(tmp_path, "-p", "no:trio", "--asyncio-mode=auto", "-n", "2")
+    assert "10 passed" in run(tmp_path, "-p", "no:trio", "--asyncio-mode=auto", "-n", "2")
 
 
 def test_without_its_fixtures_pytest_loads_neither_client_nor_node(tmp_path: Path) -> None:
