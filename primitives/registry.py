@@ -105,7 +105,7 @@ TYPES: Final = (
     PrimitiveType(
         "group",
         "Groups of clients: members with metadata, and messages to them.",
-        ("Member", "Membership", "MembershipEnded", "Message", "Reply"),
+        ("Member", "Membership", "MembershipEnded", "Message", "Registration", "Reply"),
         command="client-group",
         features="Members have metadata and get messages. It is not a Raft group.",
     ),

@@ -67,6 +67,7 @@ from quorate.primitives.types.group.handle import Member as Member
 from quorate.primitives.types.group.handle import Membership as Membership
 from quorate.primitives.types.group.handle import MembershipEnded as MembershipEnded
 from quorate.primitives.types.group.handle import Message as Message
+from quorate.primitives.types.group.handle import Registration as Registration
 from quorate.primitives.types.group.handle import Reply as Reply
 from quorate.primitives.types.id_generator.handle import IdGenerator as IdGenerator
 from quorate.primitives.types.kv.handle import AnyStep as AnyStep

@@ -9,6 +9,8 @@ from quorate.router.languages.schema import Field, Message, Method, Schema, Serv
 LEFT_OUT: Final = {
     "compute": "it takes a function, so each client has its own",
     "Map.cached": "its entries are in the memory of a Python program",
+    "Group.cached": "its members are in the memory of a Python program",
+    "Group.register": "it is a loop of `join`",
     "Election.campaign": "it is `stand` with a block",
     "Election.resign": "handles have no state here: a term resigns",
     "WorkQueue.work": "it is a loop of `take`",

@@ -36,7 +36,10 @@ _ROWS_FOR_A_KEY: Final = 4
 
 @runtime_checkable
 class _FollowingPort(Protocol):
-    """A :class:`WatchPort` that can outlast its primitive."""
+    """A :class:`WatchPort` that can serve a cache."""
+
+    def keep_writes_whole(self) -> None:
+        """See :meth:`Watch._keep_writes_whole`."""
 
     def follow_name(self) -> None:
         """See :meth:`Watch._follow_name`."""
@@ -175,6 +178,11 @@ class Watch(Generic[V]):
         """
         return self._listing is not None
 
+    def _keep_writes_whole(self) -> None:
+        """From now on the events of a revision arrive together, even if the network splits them."""
+        if isinstance(self._stream, _FollowingPort):
+            self._stream.keep_writes_whole()
+
     def _follow_name(self) -> None:
         """From now on a deletion shows as ``cleared`` events, and those of the name's next primitive follow.
         A port that cannot do so raises Deleted as before. Only after the listing."""
@@ -187,7 +195,11 @@ class Watch(Generic[V]):
 
         :meta private:
         """
-        event = self._stream.pop() if self._stream.is_here else None
+        if not self._stream.is_here:
+            return None
+        if self._ready:
+            return self._ready.popleft()
+        event = self._stream.pop()
         return None if event is None else self._event(event)
 
     async def _list(self, listing: Listing) -> None:

@@ -48,9 +48,9 @@ __all__ = [
     "Acquirer", "Barrier", "Client", "Counter", "CounterMap", "Election", "Entering", "Etcd", "Fence",
     "Grant", "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock",
     "KeyedHandle", "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map",
-    "Membership", "Multimap", "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Round",
-    "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree", "Value",
-    "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
+    "Membership", "Multimap", "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Registration",
+    "Round", "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree",
+    "Value", "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
 ]
 
 
@@ -2174,6 +2174,26 @@ class Group(Handle, Generic[V, M, R]):
         """Like :meth:`join`, but returns None if another client is the member ``id``."""
         return self._obtain(timeout, "try_join", id, metadata, grace=grace)
 
+    def register(
+        self, id: Key, metadata: V | None = None, *, grace: float | None = None, timeout: float | None = None
+    ) -> Entering[Registration[V, M, R]]:
+        """Stays a member for a block: ``with group.register("web-1", address):``. The block begins once
+        the member has joined, as by :meth:`join`, and the member leaves at its end.
+
+        If the lease is lost or the group deleted, the block goes on, and the client joins again with the
+        latest metadata. Another client may take the id first, so the block does not exclude others as a lock
+        does. If the client is closed or loses the right to write, the block and the registration's calls
+        raise that error.
+        """
+        return self._enter(timeout, "register", id, metadata, grace=grace)
+
+    def cached(self, *, timeout: float | None = None) -> Entering[CachedMap[Member[V]]]:
+        """Keeps the members in this process, by id: ``with group.cached() as members:``. Like
+        :meth:`members`, it includes lost members during their grace period. The rest is as for
+        :meth:`Map.cached`.
+        """
+        return self._enter(timeout, "cached")
+
     def member(
         self, id: Key, *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Member[V] | None:
@@ -3789,6 +3809,42 @@ class Membership(Held, Generic[V, M, R]):
     ) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits.
+        """
+        return self._call(timeout, "acknowledge", message, reply)
+
+
+class Registration(Remote, Generic[V, M, R]):
+    """A member that joins again whenever its membership is lost; see :meth:`Group.register`. Its calls wait
+    meanwhile. After the block they raise :class:`MembershipEnded`.
+    """
+
+    @property
+    def id(self) -> Key:
+        """The member's id."""
+        return self._find().id
+
+    @property
+    def is_member(self) -> bool:
+        """Whether it is a member at this moment. Use it in a readiness check."""
+        return self._find().is_member
+
+    def update(self, metadata: V, *, timeout: float | None = None) -> None:
+        """Replaces the metadata, also for later joins. If the call is cancelled, a later join may undo it."""
+        return self._call(timeout, "update", metadata)
+
+    def receive(self, *, timeout: float | None = None) -> Message[M]:
+        """Like :meth:`Membership.receive`, but goes on waiting after a lost session."""
+        return self._call(timeout, "receive")
+
+    def messages(self, *, timeout: float | None = None) -> Items[Message[M]]:
+        """Iterates over the messages as :meth:`receive` returns them, until the block ends."""
+        return self._iterate(timeout, "messages")
+
+    def acknowledge(
+        self, message: Message[M], reply: R | None = None, *, timeout: float | None = None
+    ) -> bool:
+        """Like :meth:`Membership.acknowledge`. Also returns False if the membership that received the message
+        is lost. The message may then be delivered again.
         """
         return self._call(timeout, "acknowledge", message, reply)
 

@@ -80,6 +80,10 @@ class ClientWatch:
         driver.remove_watcher(self)
         driver.wake()
 
+    def keep_writes_whole(self) -> None:
+        if self._watch is not None:
+            self._watch.keeps_writes_whole = True
+
     def follow_name(self) -> None:
         if self._watch is not None:
             self._watch.follows_name = True

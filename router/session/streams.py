@@ -40,6 +40,7 @@ class WatchStream:
         "retry_ms",
         "session",
         "slot",
+        "staged",
         "taken_event",
         "tries",
         "watch",
@@ -67,6 +68,8 @@ class WatchStream:
         self.is_complete = False
         """Whether the group serves the slot no more and all its events have arrived. Its answers do not wait
         for the stream then."""
+        self.staged: Final[list[tuple[WireEvent, int]]] = []
+        """Events that wait for the rest of their revision, with their sizes."""
         self.pending = 0
         """Events buffered and not taken."""
         self.buffered = 0
@@ -159,6 +162,7 @@ class SessionWatch:
         "has_news",
         "is_live",
         "is_over",
+        "keeps_writes_whole",
         "key",
         "lookups_failed",
         "primitive",
@@ -207,6 +211,8 @@ class SessionWatch:
         """Whether the user ended the watch."""
         self.error: QuorateError | None = None
         """Why the watch ended. Raised once the buffer is empty."""
+        self.keeps_writes_whole = False
+        """Whether the user gets an event only once its revision is complete."""
         self.follows_name = False
         """Whether a deletion shows as ``cleared`` events, and the watch goes on with the name's next
         primitive."""

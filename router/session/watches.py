@@ -458,10 +458,25 @@ class Watches:
                     self._resolve(now_ms, watch)
             elif not stream.accept(event, size):
                 self._credit_due[stream] = None  # The program never takes a repetition, which used credit.
+            elif watch.keeps_writes_whole:
+                self._unstage(stream)
+                stream.staged.append((event, size))
+                self._unstage(stream)  # This event may have used the last credit.
             else:
                 if watch.is_empty:
                     self.wake(watch)
                 watch.buffer(stream, event, size)
+
+    def _unstage(self, stream: WatchStream) -> None:
+        """Gives the user the staged events if their revision is complete, or the node can send no more."""
+        staged = stream.staged
+        if staged and (
+            staged[0][0].revision <= stream.complete_revision or stream.is_complete or stream.is_full
+        ):
+            self.wake(stream.watch)
+            for event, size in staged:
+                stream.watch.buffer(stream, event, size)
+            staged.clear()
 
     def on_watermarks(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
         """Handles a MARKS: streams are complete up to a revision."""
@@ -480,6 +495,8 @@ class Watches:
 
     def _reached(self, now_ms: int, stream: WatchStream, revision: int) -> None:
         stream.reach(revision)
+        if stream.staged:
+            self._unstage(stream)
         watch = stream.watch
         if watch.progress and watch.is_empty:
             self._report_progress(now_ms, watch)
@@ -499,6 +516,7 @@ class Watches:
         watch, group = stream.watch, stream.session.group
         if code == Code.WRONG_SLOT:
             stream.slot_left()
+            self._unstage(stream)
         self._forget(stream, link)
         link.has_no_room = link.has_no_room or code == Code.OVERLOADED
         self._retry_later(now_ms, stream)

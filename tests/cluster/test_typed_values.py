@@ -240,7 +240,7 @@ def test_a_handle_and_its_blocking_twin_take_a_type_parameter(name: str) -> None
 
 def test_results_take_a_type_parameter() -> None:
     names = "CachedMap Candidate Entry Event KvEntry Leadership LogEntry Member Message Reply TaskInfo"
-    twins = "Membership Task Watch Work"
+    twins = "Membership Registration Task Watch Work"
     for module, listed in ((quorate, f"{names} {twins}"), (quorate.blocking, twins)):
         for name in listed.split():
             assert getattr(module, name)[Item].__args__[0] is Item

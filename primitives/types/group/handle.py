@@ -3,17 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Generic
 
+import anyio
 from typing_extensions import TypeForm, TypeVar
 
-from quorate.primitives.errors import Code, Deleted, QuorateError, SessionLost, TooLarge
+from quorate.primitives.errors import (
+    Code,
+    Deleted,
+    OutcomeUnknown,
+    QuorateError,
+    SessionClosing,
+    SessionLost,
+    TooLarge,
+)
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, together
 from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.keeping import Keeping
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -32,6 +42,7 @@ from quorate.primitives.types.group.machine import (
     QueryOp,
     acknowledged,
 )
+from quorate.primitives.types.map.handle_cached import CachedMap, Caching
 from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.durations import to_ttl_ms
 from quorate.primitives.wire.position import Position
@@ -133,7 +144,9 @@ class Membership(Held, Generic[V, M, R]):
     async def update(self, metadata: V) -> None:
         """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
         :meth:`leave`, as the methods below do."""
-        encoded = _encode(self._group._codec, metadata, "metadata")
+        await self._update(_encode(self._group._codec, metadata, "metadata"))
+
+    async def _update(self, encoded: bytes) -> None:
         self._check(await self._port.command(self._ref, Op.UPDATE, [self.token], encoded))
 
     async def receive(self) -> Message[M]:
@@ -169,6 +182,119 @@ class Membership(Held, Generic[V, M, R]):
         return answer
 
 
+_ENDINGS: Final = (MembershipEnded, OutcomeUnknown, SessionClosing, SessionLost)
+"""The errors of a call whose membership is over, or about to be."""
+
+
+class Registration(Taking, Generic[V, M, R]):
+    """A member that joins again whenever its membership is lost; see :meth:`Group.register`. Its calls wait
+    meanwhile. After the block they raise :class:`MembershipEnded`."""
+
+    __slots__ = (
+        "_changed",
+        "_error",
+        "_grace_ms",
+        "_group",
+        "_membership",
+        "_metadata",
+        "_port",
+        "_problem",
+        "_ref",
+        "id",
+    )
+
+    def __init__(self, group: Group[V, M, R], id: Key, grace_ms: int, metadata: bytes) -> None:
+        self._group: Final = group
+        self._port: Final = group._port
+        self._ref: Final = group._ref
+        self._grace_ms: Final = grace_ms
+        self._metadata = metadata
+        self._membership: Membership[V, M, R] | None = None
+        """The latest one, which may be lost."""
+        self._changed = anyio.Event()
+        self._error: Exception | None = None
+        """Why no membership follows."""
+        self._problem: type[Exception] | None = None
+        """The last kind of error that was logged since the member joined."""
+        self.id: Final = id
+        """The member's id."""
+
+    @property
+    def is_member(self) -> bool:
+        """Whether it is a member at this moment. Use it in a readiness check."""
+        return self._error is None and self._membership is not None and self._membership.remaining() > 0
+
+    async def update(self, metadata: V) -> None:
+        """Replaces the metadata, also for later joins. If the call is cancelled, a later join may undo it."""
+        encoded = _encode(self._group._codec, metadata, "metadata")
+        membership = None
+        while True:
+            membership = await self._after(membership)
+            with suppress(*_ENDINGS):
+                await membership._update(encoded)
+                self._metadata = encoded
+                if not membership.lost:
+                    return
+
+    async def receive(self) -> Message[M]:
+        """Like :meth:`Membership.receive`, but goes on waiting after a lost session."""
+        membership = None
+        while True:
+            membership = await self._after(membership)
+            with suppress(*_ENDINGS):
+                return await membership.receive()
+
+    def messages(self) -> AsyncIterator[Message[M]]:
+        """Iterates over the messages as :meth:`receive` returns them, until the block ends."""
+        return _Messages(self)
+
+    async def acknowledge(self, message: Message[M], reply: R | None = None) -> bool:
+        """Like :meth:`Membership.acknowledge`. Also returns False if the membership that received the message
+        is lost. The message may then be delivered again."""
+        membership = await self._after(None)
+        try:
+            return await membership.acknowledge(message, reply)
+        except _ENDINGS:
+            return False
+
+    async def _after(self, ended: Membership[V, M, R] | None) -> Membership[V, M, R]:
+        """Waits for a membership other than ``ended``."""
+        not_in_transactions(self._port, "it may wait for its next membership: use join()")
+        while self._error is None:
+            if self._membership is not None and self._membership is not ended and self.is_member:
+                return self._membership
+            await self._changed.wait()
+        raise self._error.with_traceback(None)
+
+    async def _keep(self, ready: anyio.Event) -> None:
+        try:
+            async with await self._group._join_when_free(self.id, self._grace_ms, self._metadata) as joined:
+                if ready.is_set():
+                    self._log("is a member again")
+                self._membership, self._problem = joined, None
+                self._changed.set()
+                self._changed = anyio.Event()
+                ready.set()
+                await anyio.sleep_forever()
+        except QuorateError as error:
+            if ready.is_set() and type(error) is not self._problem:
+                self._problem = type(error)
+                self._log(f"is no member now: {error}")
+            raise
+
+    def _log(self, news: str) -> None:
+        self._port._warn(f"{self.id!r} of group {self._group.name!r} {news}")
+
+    def _end(self, error: Exception | None) -> None:
+        self._error = error or MembershipEnded(
+            f"{self.id!r} has left {shown_name(self._ref.name)}; register again"
+        )
+        self._changed.set()
+
+    def __repr__(self) -> str:
+        return f"<registration of {self.id!r} in {self._group.name!r}>"
+
+
 class _Messages(Taking):
     """The messages to a member. Unlike a generator, it can be left at any time."""
 
@@ -177,7 +303,7 @@ class _Messages(Taking):
     MAY_WAIT: Final = False
     """Blocking clients receive no message in advance, since no other member would get it."""
 
-    def __init__(self, membership: Membership) -> None:
+    def __init__(self, membership: Membership | Registration) -> None:
         self._membership: Final = membership
 
     def __aiter__(self) -> _Messages:
@@ -276,7 +402,10 @@ class Group(WatchedHandle, Generic[V, M, R]):
         """
         not_in_transactions(self._port, "it may wait for the id: use try_join()")
         encoded = _encode(self._codec, metadata, "metadata")
-        key, grace_ms = encode_key(id), to_ttl_ms(grace, "grace")
+        return await self._join_when_free(id, to_ttl_ms(grace, "grace"), encoded)
+
+    async def _join_when_free(self, id: Key, grace_ms: int, encoded: bytes) -> Membership[V, M, R]:
+        key = encode_key(id)
         membership = await self._join(id, key, grace_ms, encoded)
         while membership is None:
             with suppress(Deleted):
@@ -300,6 +429,25 @@ class Group(WatchedHandle, Generic[V, M, R]):
             return None
         (token,) = U64.unpack(answer.result)
         return Membership(self, token, self._port.lease(self._ref), id)
+
+    def register(
+        self, id: Key, metadata: V | None = None, *, grace: float | None = None
+    ) -> AbstractAsyncContextManager[Registration[V, M, R]]:
+        """Stays a member for a block: ``async with group.register("web-1", address):``. The block begins once
+        the member has joined, as by :meth:`join`, and the member leaves at its end.
+
+        If the lease is lost or the group deleted, the block goes on, and the client joins again with the
+        latest metadata. Another client may take the id first, so the block does not exclude others as a lock
+        does. If the client is closed or loses the right to write, the block and the registration's calls
+        raise that error."""
+        grace_ms, encoded = to_ttl_ms(grace, "grace"), _encode(self._codec, metadata, "metadata")
+        return Keeping(lambda: Registration(self, id, grace_ms, encoded))
+
+    def cached(self) -> AbstractAsyncContextManager[CachedMap[Member[V]]]:
+        """Keeps the members in this process, by id: ``async with group.cached() as members:``. Like
+        :meth:`members`, it includes lost members during their grace period. The rest is as for
+        :meth:`Map.cached`."""
+        return Caching(self.name, self.watch)
 
     async def member(self, id: Key, *, read: ReadLevel | None = None) -> Member[V] | None:
         """Returns a member, or None if there is none with that id."""
@@ -382,4 +530,4 @@ class Group(WatchedHandle, Generic[V, M, R]):
         return self._watch(position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes)
 
 
-publish(Group, Member, Membership, MembershipEnded, Message, Reply)
+publish(Group, Member, Membership, MembershipEnded, Message, Registration, Reply)

@@ -37,7 +37,7 @@ from quorate.primitives.handles.many import (
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import EventShape
-from quorate.primitives.handles.watching import BUFFER_BYTES_MAX, KeyedHandle
+from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.replicated import entries
 from quorate.primitives.types.map.handle_cached import CachedMap as CachedMap
@@ -653,10 +653,7 @@ class Map(KeyedHandle[V]):
         For maps that fit into memory and are read much more often than they change, such as settings. If
         the client is closed or loses the right to read, the block and each read of ``entries`` raise that
         error."""
-        # The copy takes events as they arrive, so a small buffer saves no memory. It overflows in a burst.
-        return Caching(
-            lambda: self.watch(prefix=prefix, initial=True, progress=True, buffer_bytes=BUFFER_BYTES_MAX)
-        )
+        return Caching(self.name, lambda **options: self.watch(prefix=prefix, **options))
 
     def lock(self, key: Key) -> KeyLock:
         """Returns the lock of a key; see :class:`KeyLock`. Does no I/O."""

@@ -1,31 +1,43 @@
-"""A map's entries in this process, kept true by a watch."""
+"""A map's entries or a group's members in this process, kept true by a watch.
+
+Only the client's thread takes events and changes the entries. It applies whole writes with one update of the
+dict, in which removals are tombstones, so other threads never see half of a write. Readers take no lock: a
+signal handler that interrupted one could not use the client.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
-from functools import partial
-from types import TracebackType
+from contextlib import suppress
 from typing import Any, Final
 
 import anyio
 
-from quorate.primitives.errors import Compacted, Deleted, QuorateError, WatchOverflow
-from quorate.primitives.handles.blocks import Background, BlockScope, block_scope
+from quorate.primitives.errors import Deleted, QuorateError
+from quorate.primitives.handles.keeping import Keeping
 from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
-from quorate.primitives.handles.watching import Watch
+from quorate.primitives.handles.watching import BUFFER_BYTES_MAX, Watch
 from quorate.primitives.process_local import ProcessLocal
 from quorate.primitives.public import publish
+from quorate.primitives.wire.unreadable import Unreadable
+
+_GONE: Final = object()
+"""The tombstone of a removed key."""
 
 
 class CachedMap(Mapping[Any, V]):
-    """The entries of a map in this process, to be read like a dict, without waiting; see
-    :meth:`Map.cached`."""
+    """The entries of a map, or the members of a group, in this process. Any thread can read it like a dict,
+    without waiting; see :meth:`Map.cached` and :meth:`Group.cached`."""
 
-    __slots__ = ("_entries", "_error", "_events", "_partitions", "_process")
+    __slots__ = ("_entries", "_error", "_events", "_name", "_partitions", "_process", "_size", "_watch")
 
     def __init__(self) -> None:
+        self._name: str
+        self._watch: Callable[..., Watch]
         self._entries: dict[Any, Any] = {}
+        self._size = 0
+        """The number of entries, without tombstones."""
         self._partitions: dict[int, set[Any]] = {}
         """The keys of each partition, which may be cleared by itself."""
         self._events: Watch | None = None
@@ -36,7 +48,7 @@ class CachedMap(Mapping[Any, V]):
         self._process: Final[ProcessLocal[None]] = ProcessLocal()
 
     def _current(self) -> dict[Any, V]:
-        """The entries, with all changes that have arrived."""
+        """The entries, with all changes that have arrived. Other threads may find tombstones in them."""
         if self._error is not None:  # Nothing cancels the block of a thread, or a reader outside the block.
             raise self._error.with_traceback(None)
         if self._process.is_inherited:
@@ -44,63 +56,98 @@ class CachedMap(Mapping[Any, V]):
                 f"these entries follow the map only in process {self._process.creator}, from which this one"
                 " was forked: call cached() here"
             )
-        if self._events is not None:
+        if (events := self._events) is not None:
             try:
-                while (event := self._events.take()) is not None:
-                    self._apply(event)
+                if (event := events.take()) is not None:
+                    self._catch_up(events, event)
             except QuorateError:
                 self._events = None  # The watch has ended. It tells the task that keeps the cache, too.
         return self._entries
 
-    def _apply(self, event: Event) -> None:
-        if event.kind in ("put", "listed"):
-            self._entries[event.key] = event.value
-            self._partitions.setdefault(event.partition, set()).add(event.key)
-        elif event.kind == "cleared":
-            for key in self._partitions.pop(event.partition, ()):
-                del self._entries[key]
-        elif event.kind in ("removed", "expired") and event.key in self._entries:
-            del self._entries[event.key]
-            self._partitions[event.partition].remove(event.key)
+    def _catch_up(self, events: Watch, event: Event | None) -> None:
+        """Applies ``event`` and all that have arrived after it, in one step."""
+        changes: dict[Any, Any] = {}
+        with suppress(QuorateError):  # The watch raises it again when the task asks for the next event.
+            while event is not None:
+                self._note(event, changes)
+                event = events.take()
+        self._publish(changes)
 
-    async def _follow(self, watch: Callable[[], Watch], ready: anyio.Event) -> None:
-        """Keeps the entries up to date. If a watch ends, begins another one."""
-        while True:
-            try:
-                async with watch() as events:
-                    listed = CachedMap()
-                    while events.is_listing:
-                        listed._apply(await anext(events))
-                    self._entries, self._partitions = listed._entries, listed._partitions
-                    self._events = events
-                    events._follow_name()  # Answers would not wait for a new watch and its listing.
-                    ready.set()
-                    async for event in events:
-                        self._apply(event)
-            except Deleted:
-                self._entries, self._partitions = {}, {}
-            except (Compacted, WatchOverflow):
-                pass  # The entries stay as they are until the next listing is complete.
-            finally:
-                self._events = None
+    def _note(self, event: Event, changes: dict[Any, Any]) -> None:
+        keys = self._partitions.setdefault(event.partition, set())
+        if event.kind in ("put", "listed", "joined", "updated", "lost"):
+            changes[event.key] = event.value
+            keys.add(event.key)
+        elif event.kind in ("removed", "expired", "left"):
+            changes[event.key] = _GONE
+            keys.discard(event.key)
+        elif event.kind == "cleared":
+            changes.update(dict.fromkeys(keys, _GONE))
+            keys.clear()
+
+    def _publish(self, changes: dict[Any, Any]) -> None:
+        gone = [key for key, value in changes.items() if value is _GONE]
+        self._size += sum(key not in self._entries for key in changes) - len(gone)
+        self._entries |= changes
+        for key in gone:
+            del self._entries[key]
+
+    async def _keep(self, ready: anyio.Event) -> None:
+        """Follows one watch. The entries stay as they are until its listing is complete."""
+        try:
+            # Events are taken as they arrive, so a small buffer saves no memory. It overflows in a burst.
+            async with self._watch(initial=True, progress=True, buffer_bytes=BUFFER_BYTES_MAX) as events:
+                events._keep_writes_whole()
+                await self._list(events)
+                self._events = events
+                events._follow_name()  # Answers would not wait for a new watch and its listing.
+                ready.set()
+                async for event in events:
+                    self._catch_up(events, event)
+        except Deleted:
+            self._publish(dict.fromkeys(self._entries, _GONE))
+            raise
+        finally:
+            self._events = None
+
+    async def _list(self, events: Watch) -> None:
+        changes = dict.fromkeys(self._entries, _GONE)
+        self._partitions = {}
+        while events.is_listing:
+            self._note(await anext(events), changes)
+        while (event := events.take()) is not None:
+            self._note(event, changes)
+        self._publish(changes)
+
+    def _end(self, error: Exception | None) -> None:
+        self._error = error
 
     def __getitem__(self, key: Any) -> V:
-        return self._current()[key]
+        """Returns the value of ``key``. Like ``get``, it raises Unreadable if that is not a valid value."""
+        value = self._current()[key]
+        if value is _GONE:
+            raise KeyError(key)
+        if isinstance(value, Unreadable):
+            what = f"the value of {key!r} in the map {self._name!r}"
+            raise value.named(what, "put another value, or remove the entry")
+        return value
 
     def __contains__(self, key: object) -> bool:
-        return key in self._current()
+        return self._current().get(key, _GONE) is not _GONE
 
     def __len__(self) -> int:
-        return len(self._current())
+        self._current()
+        return self._size
 
     def __iter__(self) -> Iterator[Any]:
         """Iterates over the present keys. The entries may change meanwhile."""
-        return iter(list(self._current()))
+        return iter(self.copy())
 
     def copy(self) -> dict[Any, V]:
-        """Returns the current entries as a dict. ``dict(entries)`` raises KeyError if one is removed
-        meanwhile."""
-        return self._current().copy()
+        """Returns the current entries as a dict, with all of an atomic write or none of it. Like a listing,
+        it has an ``Unreadable`` in place of an invalid value. ``dict(entries)`` is not atomic, and raises
+        KeyError if an entry is removed meanwhile."""
+        return {key: value for key, value in self._current().copy().items() if value is not _GONE}
 
     def items(self) -> ItemsView[Any, V]:
         """The current keys and values. Later changes do not show in them."""
@@ -111,51 +158,19 @@ class CachedMap(Mapping[Any, V]):
         return self.copy().values()
 
     def __repr__(self) -> str:
-        return f"<cached map of {len(self._entries)} entries>"
+        return f"<cached map of {self._size} entries>"
 
 
-class Caching:
-    """Keeps a :class:`CachedMap` for a block. ``watch`` begins a watch with an initial listing that ends with
-    a ``progress`` event."""
+class Caching(Keeping[CachedMap[Any]]):
+    """Keeps a :class:`CachedMap` for a block. ``watch`` is that method of the primitive ``name``."""
 
-    def __init__(self, watch: Callable[[], Watch]) -> None:
-        self._watch: Final = watch
-        self._scope: BlockScope
-        self._following: Background
-        self._error: Exception | None = None
+    def __init__(self, name: str, watch: Callable[..., Watch]) -> None:
+        def make() -> CachedMap[Any]:
+            cached: CachedMap[Any] = CachedMap()
+            cached._name, cached._watch = name, watch
+            return cached
 
-    async def __aenter__(self) -> CachedMap:
-        """Waits until all entries are there."""
-        cached, listed = CachedMap(), anyio.Event()
-        self._scope = block_scope()
-        self._scope.__enter__()
-        self._following = Background(partial(self._run, cached, listed))
-        try:
-            self._following.start()
-            await listed.wait()
-        except BaseException as error:
-            await self.__aexit__(type(error), error, error.__traceback__)
-            raise
-        return cached
-
-    async def _run(self, cached: CachedMap, listed: anyio.Event) -> None:
-        try:
-            await cached._follow(self._watch, listed)
-        except Exception as error:
-            self._error = cached._error = error  # For the block, which ends now.
-            self._scope.cancel()
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> bool:
-        """Ends the cache. Raises the reason if it has ended before, unless the block raised another error."""
-        try:
-            is_over = bool(self._scope.__exit__(kind, error, trace))
-        finally:
-            await self._following.stop()
-        if self._error is not None and (error is None or is_over):
-            raise self._error
-        return is_over
+        super().__init__(make)
 
 
 publish(CachedMap)

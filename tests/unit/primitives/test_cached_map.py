@@ -9,10 +9,19 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.primitives.errors import Compacted, Deleted, QuorateError, Unavailable, WatchOverflow
+from quorate.primitives.errors import (
+    ClientClosed,
+    Compacted,
+    Deleted,
+    QuorateError,
+    Unavailable,
+    WatchOverflow,
+)
+from quorate.primitives.handles.keeping import PAUSE_SECONDS
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import BUFFER_BYTES_MAX, Watch
 from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.unreadable import Unreadable
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 
@@ -53,9 +62,12 @@ async def test_changes_of_others_arrive_without_a_read(port: LocalPort) -> None:
         assert entries == {}
 
 
-@pytest.mark.parametrize("reason", [WatchOverflow, Compacted, Deleted])
+@pytest.mark.parametrize("reason", [WatchOverflow, Compacted, Deleted, Unavailable])
 async def test_the_map_is_listed_again_when_its_watch_ends(
-    port: LocalPort, monkeypatch: pytest.MonkeyPatch, reason: type[QuorateError]
+    port: LocalPort,
+    monkeypatch: pytest.MonkeyPatch,
+    reason: type[QuorateError],
+    autojump_clock: trio.testing.MockClock,
 ) -> None:
     of = Map(port, "", "m")
     await of.put_many({"a": 1, "gone": 1})
@@ -71,7 +83,7 @@ async def test_the_map_is_listed_again_when_its_watch_ends(
         monkeypatch.setattr(Watch, "__anext__", end)
         await of.put("a", 2)
         await of.remove("gone")
-        await trio.testing.wait_all_tasks_blocked()
+        await trio.sleep(2 * PAUSE_SECONDS)
         assert not reasons
         await of.put("b", 3)
         assert entries == {"a": 2, "b": 3}
@@ -91,17 +103,17 @@ async def test_a_closed_client_ends_the_block_and_its_reads(
     port: LocalPort, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def closed(watch: Watch) -> None:
-        raise Unavailable("the client is closed")
+        raise ClientClosed("the client is closed")
 
     of = Map(port, "", "m")
-    with pytest.raises(Unavailable):
+    with pytest.raises(ClientClosed):
         async with of.cached() as entries:
             monkeypatch.setattr(Watch, "__anext__", closed)
             await of.put("a", 1)
             await trio.sleep_forever()
-    with pytest.raises(Unavailable):  # A thread that reads them learns of it, too.
+    with pytest.raises(ClientClosed):  # A thread that reads them learns of it, too.
         entries.get("a")
-    with pytest.raises(Unavailable):
+    with pytest.raises(ClientClosed):
         async with of.cached():
             pytest.fail("it cannot begin")
 
@@ -117,3 +129,13 @@ async def test_the_watch_has_room_for_a_burst(port: LocalPort, monkeypatch: pyte
     monkeypatch.setattr(LocalPort, "watch", noted)
     async with Map(port, "", "m").cached():
         assert sizes == [BUFFER_BYTES_MAX]
+
+
+async def test_reading_an_invalid_value_raises_and_listing_it_does_not(port: LocalPort) -> None:
+    async with Map(port, "", "m", type=bool).cached() as flags:
+        await Map(port, "", "m").put("closed", "False")
+        for read in (flags.get, flags.__getitem__):
+            with pytest.raises(Unreadable, match="'closed' in the map 'm'"):
+                read("closed")
+        assert "closed" in flags
+        assert [type(value).__name__ for value in flags.values()] == ["Unreadable"]

@@ -415,6 +415,7 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
 REFUSED = {
     "it may wait": "acquire take take_many stand wait enter receive send send_any Round.leave",
     "it may wait for the id": "Group.join",
+    "it may wait for its next": "Registration.acknowledge Registration.receive Registration.update",
     "it waits for": "wait_for wait_for_change send_all",
     "it reads and then writes": "compute",
     "it lists and then": "SortedMap.remove_range SortedSet.remove_range",
@@ -461,6 +462,9 @@ async def prepared(shop: Shop, kind: str) -> Any:
         handle = shop.election("p") if kind in ("Election", "Term") else shop.group("p")
         held = await (handle.stand() if kind in ("Election", "Term") else handle.join("a"))
         return handle if kind in ("Election", "Group") else held
+    if kind == "Registration":
+        async with shop.group("p").register("a") as registration:
+            return registration
     if kind in ("ReadLock", "WriteLock", "Locks", "Round"):
         both = shop.read_write_lock("p")
         others = {"ReadLock": both.read(), "WriteLock": both.write()}

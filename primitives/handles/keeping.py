@@ -1,0 +1,100 @@
+"""Blocks whose value a background task keeps up, through outages and lost sessions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from types import TracebackType
+from typing import Final, Generic, Protocol, TypeVar
+
+import anyio
+import anyio.lowlevel
+
+from quorate.primitives.errors import (
+    Compacted,
+    Deleted,
+    OutcomeUnknown,
+    QuorateError,
+    Retry,
+    SessionClosing,
+    SessionLost,
+    WatchOverflow,
+)
+from quorate.primitives.handles.blocks import Background, BlockScope, block_scope
+
+PAUSE_SECONDS: Final = 1.0
+"""The pause before another attempt, after the cluster has refused one."""
+
+_INTERRUPTIONS: Final = (Compacted, Deleted, OutcomeUnknown, SessionLost, WatchOverflow)
+
+
+class Kept(Protocol):
+    """The value of a :class:`Keeping` block."""
+
+    async def _keep(self, ready: anyio.Event) -> None:
+        """Makes one attempt, which lasts until it raises. Sets ``ready`` once the block may begin."""
+
+    def _end(self, error: Exception | None) -> None:
+        """No attempt follows, because of ``error`` or because the block is over."""
+
+
+K = TypeVar("K", bound=Kept)
+
+
+class Keeping(Generic[K]):
+    """Keeps the value that ``make`` returns for a block. An error that no retry can fix ends the block."""
+
+    def __init__(self, make: Callable[[], K]) -> None:
+        self._make: Final = make
+        self._scope: BlockScope
+        self._task: Background
+        self._error: Exception | None = None
+
+    async def __aenter__(self) -> K:
+        """Waits until the value is ready."""
+        kept, ready = self._make(), anyio.Event()
+        self._error = None
+        self._scope = block_scope()
+        self._scope.__enter__()
+        self._task = Background(partial(self._run, kept, ready))
+        try:
+            self._task.start()
+            await ready.wait()
+        except BaseException as error:
+            await self.__aexit__(type(error), error, error.__traceback__)
+            raise
+        return kept
+
+    async def _run(self, kept: K, ready: anyio.Event) -> None:
+        try:
+            while True:
+                await _attempt(kept, ready)
+        except Exception as error:
+            self._error = error  # For the block, which ends now.
+            self._scope.cancel()
+        finally:
+            kept._end(self._error)
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool:
+        """Ends the task. Raises the reason if it has ended before, unless the block raised another error."""
+        try:
+            is_over = bool(self._scope.__exit__(kind, error, trace))
+        finally:
+            await self._task.stop()
+        if self._error is not None and (error is None or is_over):
+            raise self._error
+        return is_over
+
+
+async def _attempt(kept: Kept, ready: anyio.Event) -> None:
+    """Returns when the next attempt is due. A program that is only starting gets refusals, as at a quota."""
+    try:
+        await kept._keep(ready)
+    except _INTERRUPTIONS:
+        await anyio.lowlevel.checkpoint()
+    except QuorateError as error:
+        if error.retry != Retry.SAFE or not (ready.is_set() or isinstance(error, SessionClosing)):
+            raise
+        await anyio.sleep(PAUSE_SECONDS)
