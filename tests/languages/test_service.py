@@ -144,6 +144,25 @@ def test_writes_of_a_batch_keep_their_order_and_a_bad_or_waiting_call_disturbs_n
     assert list(python.list("l")) == [id for id in found if 0 <= id < 1500] == list(range(1500))
 
 
+def test_a_key_lock_fences_a_write_to_its_key(api, python):
+    data, key = {"name": "fenced"}, cbor("a")
+    held = {"held": api.call("KeyLock.TryAcquire", {**data, "key": key}).held}
+
+    def write(value):
+        steps = [
+            packed("KeyGrant.Check", target=held),
+            packed("Map.Put", target=data, key=key, value=cbor(value)),
+        ]
+        api.call("Client.Transact", {}, steps=steps)
+
+    write(1)
+    assert api.call("KeyGrant.Release", held)
+    assert not api.call("KeyGrant.Check", held)
+    with pytest.raises(Failed) as failed:
+        write(2)
+    assert (failed.value.error.kind, python.map("fenced").get("a")) == ("NotApplied", 1)
+
+
 def test_a_transaction_takes_effect_as_a_whole_with_its_grants(api, python):
     jobs, stock = ({"name": name, "together": "shop"} for name in ("jobs", "stock"))
     api.call("WorkQueue.Submit", jobs, value=cbor("ship"))

@@ -220,7 +220,9 @@ SUITES: Final[dict[str, Files | Seeds]] = {
             faults=("move", "crash", "transfer_storm", "weather", "client"),
         )
     ),
-    "fencing": _judged(Setting(workloads=("fencing",), groups=1, fault_ms=12_000, faults=("client",))),
+    "fencing": _judged(
+        Setting(workloads=("fencing",), groups=1, sessions_ms=(1000,), fault_ms=5000, faults=("client",))
+    ),
     "names": _world(Setting(workloads=("names",), callers=3, groups=3)),
     "tokens": _world(Setting(workloads=("tokens",), callers=3, groups=3)),
     # Reads and watches.

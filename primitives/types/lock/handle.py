@@ -114,7 +114,7 @@ class Lock(Handle, Acquirer[Grant]):
     to a second.
 
     Only the fencing token, ``grant.token``, protects a resource outside the cluster: send it along, and have
-    the resource reject lower tokens.
+    the resource reject lower tokens. For co-located data, write in a transaction with the grant's ``check``.
 
     Many tasks may use one handle, and exclude each other. A task that acquires the lock twice waits for
     itself, unless both handles are ``reentrant``: then it gets the lock again at once, with the same token,

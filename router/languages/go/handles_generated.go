@@ -980,7 +980,7 @@ func (h Counter) Position(ctx context.Context) (Position, bool, error) {
 // Lock is one holder at a time among all clients of the cluster, first come, first served.
 //
 // Only the fencing token, Grant.Token, protects a resource outside the cluster: send it along, and have the
-// resource reject lower tokens.
+// resource reject lower tokens. For co-located data, write in a transaction with the grant's Check.
 //
 // WithDelay protects resources that do not check tokens: if the client's session ends before the release, the
 // lock stays closed for this many seconds. A partitioned client has that time to notice.

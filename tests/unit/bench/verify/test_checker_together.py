@@ -92,3 +92,21 @@ def test_an_element_that_was_put_back_may_go_to_another_transaction_of_unknown_o
 def test_malformed_steps_and_results_are_refused(op: str, steps: list[list[Any]], result: Any) -> None:
     with pytest.raises(HistoryFormatError):
         is_valid((op, steps, result))
+
+
+@pytest.mark.parametrize("has_passed", [False, True])
+@pytest.mark.parametrize("is_replaced", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "op"),
+    [("lock", "acquire"), ("semaphore", "acquire"), ("read_write_lock", "write"), ("election", "campaign")],
+)
+def test_a_fenced_transaction_takes_effect_exactly_while_its_grant_is_held(
+    kind: str, op: str, is_replaced: bool, has_passed: bool
+) -> None:
+    story = Story(kind)
+    story.call("paused", op, gives=1)
+    if is_replaced:
+        story.begin("lease", "expire", 1)
+        story.call("next", op, gives=2)
+    story.call("paused", "check", 1, gives=has_passed)
+    assert story.verdict().outcome == ("violation" if has_passed == is_replaced else "valid")

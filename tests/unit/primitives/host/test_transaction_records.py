@@ -17,6 +17,7 @@ from quorate.primitives.wire.transaction_records import (
     CALLS_MAX,
     FAILURE,
     Part,
+    Partition,
     PartKind,
     decode_outcomes,
     decode_parts,
@@ -174,3 +175,28 @@ def test_a_body_that_is_cut_or_changed_is_refused_or_decoded() -> None:
     assert refused > 500
     with pytest.raises(BadRecord, match="more than 64 calls"):
         decode_parts(body * 33)
+
+
+def test_all_calls_of_a_transaction_use_the_same_partition() -> None:
+    part = Part(7, 16, 1, PartKind.GRANT, [b"\x03a"], b"\x01", Partition(300, 1023))
+    assert decode_parts(encode_parts([part, part])) == [part, part]
+    for other in (
+        part._replace(partition=None),
+        part._replace(partition=Partition(300, 0)),
+        part._replace(created=8),
+    ):
+        for parts in ([part, other], [other, part]):
+            with pytest.raises(BadRecord, match="call 2 is for another partition"):
+                decode_parts(encode_parts(parts))
+    body = encode_parts([part])
+    for length in range(1, len(body)):
+        with pytest.raises(BadRecord, match="cut short"):
+            decode_parts(body[:length])
+
+
+def test_below_level_13_an_entry_with_a_partition_is_no_transaction() -> None:
+    made = Entries(0, Replica(levels=Levels(12, 12)), [])
+    made.run(1)
+    body = encode_parts([Part(7, 16, 1, PartKind.COMMAND, [b"\x03a"], b"\x01", Partition(1, 2))])
+    refused = made.command(made.sessions[0], CATALOG_ID, Type.CATALOG, CatalogOp.TRANSACT, [], body)
+    assert refused[::2] == (Code.BAD_REQUEST, b"not a transaction")

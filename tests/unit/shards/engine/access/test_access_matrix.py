@@ -15,6 +15,7 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_listed
 from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import (
@@ -29,7 +30,7 @@ from quorate.primitives.wire.records import (
     encode_query,
     encode_register,
 )
-from quorate.primitives.wire.transaction_records import Part, PartKind, encode_parts
+from quorate.primitives.wire.transaction_records import Part, Partition, PartKind, encode_parts
 from quorate.router.wire.connection import TRANSITIONS, Role, State
 from quorate.router.wire.frames import HEADER_BYTES, KIND_NAMES, FrameKind, decode_control
 from quorate.router.wire.watchframes import FROM_NOW, WatchRequest, encode_watch
@@ -271,6 +272,23 @@ def test_each_call_of_a_transaction_needs_its_own_right(users: Users, user: str,
         refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
         assert answer.code == (Code.BAD_REQUEST if needed <= right else refusal), (type_, op)
     users.turn_to(GROUP)
+
+
+@pytest.mark.parametrize("user", [*WITHOUT, *WITH_RIGHT.values()])
+def test_a_transaction_on_a_partition_needs_the_right_for_the_name_in_another_slot(
+    users: Users, user: str
+) -> None:
+    right = {name: right for right, name in WITH_RIGHT.items()}.get(user, Right.NONE)
+    users.enter(user)
+    far, slot = users.far[MapMachine.TYPE], users.primitives[MapMachine.TYPE].slot
+    for kind, needed in ((PartKind.QUERY, READ), (PartKind.COMMAND, WRITE)):
+        body = encode_parts(
+            [Part(far.revision, MapMachine.TYPE, 1, kind, WRONG, b"", Partition(far.slot, 3))]
+        )
+        asked = users.next(CATALOG_ID, Type.CATALOG, CatalogOp.TRANSACT, [], body, slot=slot)
+        [answer] = users.ask([encode_command(asked)])
+        refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
+        assert answer.code == (Code.BAD_REQUEST if needed <= right else refusal)
 
 
 @pytest.mark.long("scenarios", but_first=True)

@@ -29,7 +29,7 @@ from quorate.primitives.wire.records import (
     encode_batch,
     encode_command,
 )
-from quorate.primitives.wire.transaction_records import Part, PartKind, encode_parts
+from quorate.primitives.wire.transaction_records import Part, Partition, PartKind, encode_parts
 from quorate.router.slots import slot_of_name
 from quorate.shards.replica.group.admission import PartitionTable, check_batch, check_command
 from quorate.shards.replica.system.quotas import Over
@@ -106,11 +106,11 @@ def test_a_command_that_also_stores_is_refused_and_told_what_makes_room(
 
 
 def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -> None:
-    def transact(table: PartitionTable, *parts: Part) -> None:
+    def transact(table: PartitionTable, *parts: Part, slot: int = PRIMITIVE.slot) -> None:
         asked = Command(
             bytes(16),
             1,
-            PRIMITIVE.slot,
+            slot,
             1,
             1,
             0,
@@ -126,6 +126,8 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
 
     remove = Part(PRIMITIVE.revision, TYPES["map"], map_machine.Op.REMOVE, PartKind.COMMAND, [KEY], b"")
     put = remove._replace(op=map_machine.Op.PUT, body=VALUE)
+    keyed = put._replace(partition=Partition(PRIMITIVE.slot, 2))
+    fence = keyed._replace(op=map_machine.Op.CHECK, args=[KEY, 1], body=b"")
     over, older = PartitionTable(lambda primitive: 0), PartitionTable(lambda primitive: 0)
     over.over, older.level = {PRIMITIVE: Over(Refused(Code.QUOTA, "the quota is reached"), None, None)}, 6
     for table, code in ((full_table(), Code.DISK_FULL), (over, Code.QUOTA)):
@@ -133,6 +135,17 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
         with pytest.raises(Refused, match="step 2 of 2") as refused:
             transact(table, remove, put)
         assert refused.value.code == code
+        transact(table, fence, slot=PRIMITIVE.slot + 1)
+        with pytest.raises(Refused, match="step 2 of 2") as refused:
+            transact(table, fence, keyed, slot=PRIMITIVE.slot + 1)
+        assert refused.value.code == code
+    with pytest.raises(Refused, match="to which the key hashes"):
+        transact(PartitionTable(lambda primitive: 2), keyed)
+    previous = PartitionTable(lambda primitive: 0)
+    previous.level = 12
+    for new in (keyed, fence._replace(partition=None)):
+        with pytest.raises(Refused, match="needs level 13"):
+            transact(previous, new)
     for wrong, text in [
         (put._replace(args=[b"no key"]), "key is"),
         (remove._replace(type=Type.CATALOG), "type is 1"),

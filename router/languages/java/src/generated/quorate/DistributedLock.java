@@ -8,7 +8,8 @@ import java.util.concurrent.CompletableFuture;
  * One holder at a time among all clients of the cluster, first come, first served.
  *
  * <p>Only the fencing token, <code>grant.token</code>, protects a resource outside the cluster: send
- * it along, and have the resource reject lower tokens.
+ * it along, and have the resource reject lower tokens. For co-located data, write in a transaction
+ * with the grant's <code>check</code>.
  *
  * <p><code>delay</code> protects resources that do not check tokens: if the client's session ends
  * before the release, the lock stays closed for this many seconds. A partitioned client has that time
