@@ -273,6 +273,30 @@ def test_a_consumer_holds_no_more_than_its_prefetch_count_as_that_changes(
     assert (jobs.stats().assigned, jobs.stats().ready) == (1, 3)
 
 
+def test_queues_share_the_prefetch_count_and_none_starves(connect: Connect, jobs: Any) -> None:
+    connection, mail = connect(), Queue("mail")
+    receiver = Receiver(connection, JOBS, mail, prefetch_count=1)
+    wait_until(lambda: jobs.stats().waiting == 1)
+    send(connection, *["mail"] * 10, queue=mail)
+    assert receiver.until(1) == ["mail"]
+    send(connection, "job")
+    wait_until(lambda: jobs.stats().ready == 1)
+    receiver.messages[0].ack()
+    assert receiver.until(2) == ["mail", "job"]
+
+
+def test_a_queue_that_another_worker_has_emptied_keeps_no_place(connect: Connect, jobs: Any) -> None:
+    connection, mail = connect(), Queue("mail")
+    receiver = Receiver(connection, JOBS, mail, prefetch_count=1)
+    wait_until(lambda: jobs.stats().waiting == 1)
+    send(connection, 1, 2, queue=mail)
+    receiver.until(1)
+    send(connection, "job")
+    assert Receiver(connect(), prefetch_count=1).until(1) == ["job"]
+    receiver.messages[0].ack()
+    assert receiver.until(2) == [1, 2]
+
+
 def test_a_cancelled_consumer_returns_what_it_took_ahead(connect: Connect, jobs: Any) -> None:
     connection = connect()
     send(connection, 1, 2)

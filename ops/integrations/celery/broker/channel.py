@@ -268,7 +268,7 @@ class Channel(StdChannel):
     # --- Receiving ------------------------------------------------------------------------------------
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, a_global: bool = False) -> None:
-        """Limits the unacknowledged messages of each consumer, at once. 0 means no limit."""
+        """Limits the unacknowledged messages of all consumers together, at once. 0 means no limit."""
         if type(prefetch_count) is not int or prefetch_count < 0:
             raise ValueError(f"the prefetch count is {prefetch_count!r}; set it to a whole number from 0")
         self._receiving.watch_session()

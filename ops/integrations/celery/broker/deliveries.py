@@ -1,10 +1,16 @@
-"""The consumers of a channel, and the messages that they have not acknowledged."""
+"""The consumers of a channel, and the messages that they have not acknowledged.
+
+The prefetch count holds for all consumers together. While the channel has room, a call waits at each of its
+queues, so more messages may arrive than fit. The surplus returns at once. A queue that was passed over in
+this way gets the next free place, so the queue with the fastest leader cannot starve the others.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
 from itertools import count
+from math import ceil
 from operator import methodcaller
 from typing import Any, Final
 
@@ -42,27 +48,17 @@ class Consumer:
         self.supply: Final = supply
         self.no_ack: Final = no_ack
         self.is_urgent = supply.is_urgent
-        self.unacknowledged = 0
-
-    def _room(self) -> int | None:
-        limit = self._deliveries.prefetch_count
-        return None if self.no_ack or not limit else max(0, limit - self.unacknowledged)
-
-    def refill(self) -> None:
-        """Tells the supply how many messages this consumer may get."""
-        if self._deliveries.consumers.get(self.tag) is self:
-            self.supply.allow(self._room())
 
     def backlog(self) -> int:
         """Returns how many messages it can deliver now."""
-        room, ready = self._room(), len(self.supply)
+        room, ready = None if self.no_ack else self._deliveries.room(), len(self.supply)
         return ready if room is None else min(room, ready)
 
     def pop(self) -> Callable[[], bool]:
         """Takes the next message. Returns a function that runs the callback, or returns False."""
         # The last message may have expired since ``backlog``.
         tag = self._deliveries.admit(self.supply.pop(), self) if len(self.supply) else None
-        self.refill()
+        self._deliveries.served(self)
         return partial(self._deliver, tag)
 
     def _deliver(self, tag: int | None) -> bool:
@@ -91,15 +87,48 @@ class Deliveries:
         self._abandoned: Final[dict[int, Delivery]] = {}
         """The messages that were unacknowledged when the channel closed."""
         self.consumers: Final[dict[str, Consumer]] = {}
+        self._turns: Final[list[Consumer]] = []
+        """The consumers; the one that has waited longest for a message comes first."""
         self.prefetch_count = 0
-        """How many unacknowledged messages each consumer may have; 0: any number."""
+        """How many unacknowledged messages the consumers may have together; 0: any number."""
+        self._counted = 0
+        """How many they have."""
+
+    def room(self) -> int | None:
+        """Returns how many more messages the consumers may get; None: any number."""
+        return max(0, self.prefetch_count - self._counted) if self.prefetch_count else None
+
+    def served(self, consumer: Consumer) -> None:
+        """Puts a consumer that got a message behind the others. The caller holds the inbox's lock."""
+        self._turns.remove(consumer)
+        self._turns.append(consumer)
+        self._refill()
+
+    def _refill(self) -> None:
+        """Divides the room among the consumers' queues."""
+        room = self.room()
+        spare = room or 0
+        others = []
+        for consumer in self._turns:
+            supply = consumer.supply
+            if consumer.no_ack or room is None:
+                supply.allow(None)
+            elif isinstance(supply, Prefetcher) and supply.is_passed_over:
+                share = min(spare, 1)
+                spare -= share
+                supply.allow(room, share)
+                if not supply.is_passed_over:  # Its call has already found nothing.
+                    spare += share
+            else:
+                others.append(supply)
+        for supply in others:
+            supply.allow(room, ceil(spare / len(others)))
 
     def set_prefetch_count(self, limit: int) -> None:
         """Changes the limit, also for consumers that run."""
         with self._inbox.changed:
             self.prefetch_count = limit
-            for consumer in self.consumers.values():
-                consumer.refill()
+            self._refill()
 
     def add(self, consumer: Consumer) -> None:
         """Starts a consumer, in the place of one with the same tag."""
@@ -107,7 +136,10 @@ class Deliveries:
             self.cancel(consumer.tag)
             self.consumers[consumer.tag] = consumer
             self._inbox.sources.append(consumer)
-            consumer.refill()
+            self._turns.append(consumer)
+            if isinstance(consumer.supply, Prefetcher):
+                consumer.supply.refill = self._refill
+            self._refill()
 
     def cancel(self, tag: str) -> Consumer | None:
         """Stops a consumer and returns it. Its unacknowledged messages stay with the channel."""
@@ -115,7 +147,9 @@ class Deliveries:
             consumer = self.consumers.pop(tag, None)
             if consumer is not None:
                 self._inbox.sources.remove(consumer)
+                self._turns.remove(consumer)
                 consumer.supply.close()
+                self._refill()
             return consumer
 
     def admit(self, delivery: Delivery, consumer: Consumer | None) -> int | None:
@@ -128,8 +162,8 @@ class Deliveries:
             else:
                 tag = next(self._tags)
                 self._unacknowledged[tag] = delivery, consumer
-                if consumer is not None:
-                    consumer.unacknowledged += 1
+                if consumer is not None and not consumer.no_ack:
+                    self._counted += 1
                 return tag
         return None
 
@@ -193,9 +227,9 @@ class Deliveries:
                 if each in self._unacknowledged:
                     delivery, consumer = self._unacknowledged.pop(each)
                     outcome(delivery)
-                    if consumer is not None:
-                        consumer.unacknowledged -= 1
-                        consumer.refill()
+                    if consumer is not None and not consumer.no_ack:
+                        self._counted -= 1
+            self._refill()
 
     def finish_all(self, outcome: Callable[[Delivery], None]) -> None:
         """Ends all messages, the last one first: a local queue puts each at its front."""

@@ -131,7 +131,7 @@ class LocalQueue:
         self._by_priority.clear()
         return count
 
-    def allow(self, room: int | None) -> None:
+    def allow(self, room: int | None, share: int | None = None) -> None:
         """The messages are here already, so a consumer's room only matters to the inbox."""
         self._inbox.wake()
 

@@ -200,21 +200,31 @@ class Prefetcher:
         self._outcomes: Final = outcomes
         self._queue: Final = queue
         self._taken: Final[deque[Task]] = deque()
-        self._call: Future[list[Task]] | None = None
+        self._call: Future[Any] | None = None
         self._room = 0
         """How many more messages the consumer may get, with those in ``_taken``."""
+        self._share = 0
+        """How many of them it asks for. The channel's other queues get the rest."""
         self._is_paused = False
+        self.is_passed_over = False
+        """Whether it has returned a message for lack of room. The channel then keeps a place for it, so its
+        next call must not wait."""
+        self.refill: Callable[[], None] | None = None
+        """Lets the channel divide its room anew."""
 
     def __len__(self) -> int:
         return len(self._taken)
 
     def pop(self) -> SharedDelivery:
         self._room -= 1
+        self.is_passed_over = False
         return SharedDelivery(self._outcomes, self._queue, self._taken.popleft())
 
-    def allow(self, room: int | None) -> None:
-        """Sets how many more messages the consumer may get; None: any number. Returns the surplus."""
+    def allow(self, room: int | None, share: int | None = None) -> None:
+        """Sets how many more messages the consumer may get; None: any number. Returns the surplus. With
+        ``share``, it asks only for that many."""
         self._room = BATCH_MAX if room is None else room
+        self._share = self._room if share is None else share
         self._adjust()
 
     def pause(self) -> None:
@@ -223,6 +233,7 @@ class Prefetcher:
         if self._call is not None and self._call.cancel():
             self._call = None
         self._adjust()
+        self._give_up_place()
 
     def resume(self) -> None:
         """Ends :meth:`pause`, if it was called."""
@@ -230,27 +241,40 @@ class Prefetcher:
             self._is_paused = False
             self._adjust()
 
+    def _give_up_place(self) -> None:
+        if self.is_passed_over:
+            self.is_passed_over = False
+            if self.refill is not None:
+                self.refill()
+
     def _adjust(self) -> None:
         room = 0 if self._is_paused else max(self._room, 0)
         while len(self._taken) > room:
             self._outcomes.release(self._taken.pop())
-        wanted = min(room - len(self._taken), BATCH_MAX)
+            self.is_passed_over |= not room and self._call is None and not self._is_paused
+        wanted = min(min(room, self._share) - len(self._taken), BATCH_MAX)
         if wanted > 0 and self._call is None:
             try:
-                self._call = self._client.submit(self._queue.take_many, wanted)
+                if self.is_passed_over:
+                    self._call = self._client.submit(self._queue.try_take)
+                else:
+                    self._call = self._client.submit(self._queue.take_many, wanted)
             except ClientClosed as error:
                 self._inbox.fail(BrokerUnavailable(str(error)))
             else:
                 self._call.add_done_callback(self._arrived)
 
-    def _arrived(self, call: Future[list[Task]]) -> None:
+    def _arrived(self, call: Future[Any]) -> None:
         if call.cancelled():
             return
         with self._inbox.changed:
             self._call = None
             error = call.exception()
-            if error is None:
-                self._taken.extend(call.result())
+            if error is None and call.result() is None:
+                self._give_up_place()
+            elif error is None:
+                taken = call.result()
+                self._taken.extend(taken if isinstance(taken, list) else [taken])
                 self._inbox.wake()
             elif not isinstance(error, SessionLost):  # After that, the next call gets a new lease.
                 if self._room > 0:
