@@ -78,6 +78,10 @@ LEVEL_OF_RESERVES: Final = 13
 """Group 0 records how far consumers may exceed a quota that is reached."""
 LEVEL_OF_FENCING: Final = 13
 """A command checks that a grant is held, and a transaction can use one partition of a primitive."""
+LEVEL_OF_SETTINGS: Final = 13
+"""A primitive's setting, such as a queue's capacity, can change."""
+LEVEL_OF_ERRORS: Final = 13
+"""A dead letter keeps the text of its last error."""
 
 LEVEL: Final = 13
 """The highest level that this release knows."""

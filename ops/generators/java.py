@@ -40,6 +40,8 @@ SCALARS: Final = {
     "held": ("Held", "Codec.HELD"),
 }
 """The Java type of each, and its codec."""
+ADDED_LAST: Final = {"TaskInfo": '""'}
+"""Records whose last component came after their release, with its default."""
 UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
 RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
 ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail"})
@@ -447,7 +449,16 @@ class _Writer:
         ]
         factories = self.factories(message) if message.name in self.dependencies.sent else ()
         doc = self.doc(message.doc or f"The message `{message.name}`.", tags)
-        return doc + _block(f"public record {own}({components}\n)", *factories)
+        return doc + _block(f"public record {own}({components}\n)", *self.older(message), *factories)
+
+    def older(self, message: Message) -> Iterator[str]:
+        """The constructor that a record had before it got its last component."""
+        if message.name in ADDED_LAST:
+            *fields, added = message.fields
+            parameters = _join(f"{self.field_type(one)} {_name(one.name)}" for one in fields)
+            values = _join([*(_name(one.name) for one in fields), ADDED_LAST[message.name]])
+            doc = self.doc(f"Makes one without `{added.name}`.")
+            yield doc + _block(f"public {message.name}({parameters})", f"this({values});")
 
     def factories(self, message: Message) -> Iterator[str]:
         fields, own = message.fields, self.type(message.name)

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Final, NoReturn, Protocol, TypeVar
 
 import anyio
 
+from quorate.primitives.errors import ConfigMismatch
 from quorate.primitives.handles.gathering import Gathering, not_in_transactions
 from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.values import PLAIN, Codec
@@ -22,7 +23,7 @@ from quorate.primitives.public import publish
 from quorate.primitives.wire.codec import as_builtin, check_namespace
 from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PARTITIONS_MAX, TTL_MS_MAX
 from quorate.primitives.wire.position import Position
-from quorate.primitives.wire.records import Answer, Read
+from quorate.primitives.wire.records import U64, Answer, Read
 from quorate.primitives.wire.together import SEPARATOR, check_full_name, split_name
 
 T = TypeVar("T")
@@ -243,6 +244,9 @@ class ClientPort(Protocol):
     def _session_seconds(self) -> float:
         """The session timeout."""
 
+    def _has_level(self, level: int) -> bool:
+        """Whether the cluster is known to have a feature level. If not, a later call may know more."""
+
     def _warn(self, text: str) -> None:
         """Writes a warning to the program's log."""
 
@@ -364,6 +368,18 @@ class Handle(Taking):
         exist. Use it for ``Causal`` reads by other clients, or for ``watch(position=...)``."""
         not_in_transactions(self._port, "it concerns the client: ask afterwards")
         return await self._port.position(self._ref)
+
+    async def _configure(self, op: int, number: int) -> None:
+        """Changes the type's setting, whichever value this handle names."""
+        ref, args = self._ref, [number]
+        if self._port.gathering.step is not None:  # A step has only one command.
+            await self._port.command(ref, op, args)
+            return
+        first = ref.config or (U64.pack(number) if number else None)
+        try:  # Older clients accept only the value that a primitive was created with.
+            await self._port.command(Reference(ref.namespace, ref.name, ref.type, 0, first), op, args)
+        except ConfigMismatch:
+            await self._port.command(Reference(ref.namespace, ref.name, ref.type, 0, None), op, args)
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(f"{self!r} cannot be sent to another process: connect there, with quorate.connect")

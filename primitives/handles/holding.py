@@ -293,6 +293,9 @@ class Held(Taking):
     def _unconfirmed(self) -> None:
         """The lease was lost after the block, and before the cluster confirmed the release."""
 
+    def _note_error(self, error: BaseException) -> None:
+        """Gets the error of another thread's block, in that thread. Its own block sees only a stand-in."""
+
     async def _release_after_error(self, error: BaseException) -> None:
         """Releases it while the block's ``error`` propagates. An error of the release does not replace
         that."""

@@ -75,7 +75,8 @@ class CatalogOp:
     body: finds or creates the primitive. The answer is a :class:`Found`; the reply is deferred while the name
     is being deleted."""
     LOOKUP: Final = 2
-    """A query, ``[namespace, name]``: a :class:`Found`, or ``CONDITION`` if there is none."""
+    """A query, ``[namespace, name]``: a :class:`Found`, or ``CONDITION`` if there is none. With a third
+    argument that is true, its ``config`` is the row of ``replicated/settings.py``."""
     LOOKUP_ID: Final = 3
     """A query, ``[revision]``: the same by id; also ``CONDITION`` if the primitive is being deleted."""
     LIST: Final = 4
@@ -233,12 +234,15 @@ class CatalogMachine(Machine):
         names = view.view(NAMES)
         row: bytes | None = None
         if op == CatalogOp.LOOKUP:
-            key = _name_key(args, LEVEL_OF_TRANSACTIONS)
+            has_flag = len(args) == 3 and type(args[2]) is bool
+            key = _name_key(args[:2] if has_flag else args, LEVEL_OF_TRANSACTIONS)
             if isinstance(key, str):
                 return Code.BAD_REQUEST, key.encode(errors="replace")
             row = names.get(key)
             if row is not None and _is_hidden(cast(CatalogContext, view), decode_found(row)):
                 row = None
+            if row is not None and has_flag and args[2]:
+                row = row[: _ROW.size] + cast(CatalogContext, view).settings(decode_found(row).revision)
         elif op == CatalogOp.LOOKUP_ID or op == CatalogOp.NAME:
             if len(args) != 1 or type(args[0]) is not int or not 0 <= args[0] < 1 << 64:
                 return Code.BAD_REQUEST, _FORM

@@ -35,6 +35,7 @@ from quorate.primitives.host.slots import MovedSlot, Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.replicated.machine import CatalogContext, Machine, Result, Table, TableView
+from quorate.primitives.replicated.settings import row_of
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import LOOK_MS
@@ -379,6 +380,13 @@ class HostContext(CatalogContext):
     def objection(self, type: int, config: bytes) -> str:
         machine = self.machine(type)
         return "" if machine is None else machine.objection(config)
+
+    def settings(self, revision: Revision) -> bytes:
+        instance = self._instances.find((self.slot, PrimitiveId(self.slot, revision), 0))
+        if instance is None or not instance.machine.OPERATIONS.has_capacity:
+            return b""
+        with self._inside(instance):
+            return row_of(self)
 
     def group_names(self) -> Table:
         catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_HOLDS, LEVEL_OF_SETTINGS, LEVEL_OF_TRANSACTIONS
 from quorate.primitives.registry import machines
 from quorate.primitives.replicated.arguments import indefinite
 from quorate.primitives.wire.limits import INT_MAX, PARTITIONS_MAX, REQUEST_BYTES_MAX
@@ -159,7 +159,12 @@ _CATALOG: Final = Operations(
     },
     {
         CatalogOp.LOOKUP: Operation(
-            "LOOKUP", _NAMESPACE, _NAME, answer="the description. CONDITION: there is none"
+            "LOOKUP",
+            _NAMESPACE,
+            _NAME,
+            later=(Boolean("settings"),),
+            later_level=LEVEL_OF_SETTINGS,
+            answer="the description. CONDITION: there is none",
         ),
         CatalogOp.LOOKUP_ID: Operation(
             "LOOKUP_ID",
@@ -195,6 +200,9 @@ _CATALOG: Final = Operations(
     1,024, or null for 16. The configuration is empty, unless the type's section describes one. CREATE needs
     the level of the type. If `has configuration` is true, an existing primitive with other partitions or
     another configuration is answered CONFIG_MISMATCH. If it is false, CREATE returns the primitive as it is.
+
+    A type's CONFIGURE does not change the configuration in the catalog. **LOOKUP** with `settings` answers
+    the last 16 configured values in its place, u64 each, with the current one last.
 
     **LIST** covers a whole group, so send it to each group, with slot 65535 and epoch 0. `after` is the name
     to continue after, and is empty at first. `type` 0 lists all types. Names come in the order of their

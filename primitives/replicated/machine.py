@@ -226,6 +226,10 @@ class CatalogContext(Context):
         """Returns the name of a type, or None if there is no state machine for it."""
 
     @abstractmethod
+    def settings(self, revision: Revision) -> bytes:
+        """Returns the values that a primitive of this slot was configured with; see ``settings.py``."""
+
+    @abstractmethod
     def objection(self, type: int, config: bytes) -> str:
         """Like :meth:`Machine.objection`."""
 

@@ -1142,7 +1142,7 @@ class Queue(Handle, Generic[V]):
     Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
     queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
     without ``capacity`` uses the queue as it is. Give it in every program: the first write creates the queue,
-    even if it is that of a taker.
+    even if it is that of a taker. :meth:`configure` changes it.
 
     :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
     cancelled, the element returns to its place. **An element is lost** if the client dies, or loses its
@@ -1174,6 +1174,13 @@ class Queue(Handle, Generic[V]):
     main()
     ```
     """
+
+    def configure(self, *, capacity: int | None, timeout: float | None = None) -> None:
+        """Changes the capacity for all clients; 0 or None: no limit. Elements beyond it stay.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        """
+        return self._call(timeout, "configure", capacity=capacity)
 
     def offer(self, value: V, *, timeout: float | None = None) -> int:
         """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
@@ -1501,6 +1508,7 @@ class WorkQueue(Handle, Generic[V]):
     that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.
     Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
     it is. Give it in every program: the first write creates the queue, even if it is a worker's.
+    :meth:`configure` changes it.
 
     A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
     ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.
@@ -1556,7 +1564,7 @@ class WorkQueue(Handle, Generic[V]):
 
     def work(
         self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
-        timeout: float | None = None
+        retry_max: float | None = None, timeout: float | None = None
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
@@ -1568,45 +1576,55 @@ class WorkQueue(Handle, Generic[V]):
 
         The arguments are those of :meth:`take`. The iteration continues after the client has lost its lease.
         """
-        return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in)
+        return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take(
-        self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
+        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None,
+        timeout: float | None = None
     ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
         After ``limit`` seconds another worker gets the task, even if this one is alive, unless it is finished
         or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
         raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
-        None.
+        None. In Python, ``retry_max`` lets that pause double with each attempt, up to that many seconds.
 
         Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
         cancelled call leaves the queue as it was, which may take up to a second.
         """
-        return self._obtain(timeout, "take", limit=limit, retry_in=retry_in)
+        return self._obtain(timeout, "take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def try_take(
-        self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
+        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None,
+        timeout: float | None = None
     ) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none.
         """
-        return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in)
+        return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take_many(
         self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0,
-        timeout: float | None = None
+        retry_max: float | None = None, timeout: float | None = None
     ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
         order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
         """
-        return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in)
+        return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def complete_many(self, tasks: Iterable[Task[V]], *, timeout: float | None = None) -> list[bool]:
         """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
         whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client.
         """
         return self._call(timeout, "complete_many", self._inners(tasks))
+
+    def configure(self, *, attempts: int | None, timeout: float | None = None) -> None:
+        """Changes how often a task may fail, for all clients; 0 or None: no limit. It applies to each task
+        from its next failure on. Dead letters stay until you :meth:`retry` them.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        """
+        return self._call(timeout, "configure", attempts=attempts)
 
     def set_limits(
         self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
@@ -1749,6 +1767,13 @@ class Semaphore(Handle, Acquirer[Permit]):
         leaves no grant behind.
         """
         return self._obtain(timeout, "try_acquire", permits)
+
+    def configure(self, *, permits: int, timeout: float | None = None) -> None:
+        """Changes the number of all permits like :meth:`resize`, whichever number this handle names.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        """
+        return self._call(timeout, "configure", permits=permits)
 
     def resize(self, permits: int, *, timeout: float | None = None) -> None:
         """Sets the number of all permits. Those that are held stay held, even if they are more. A call that
@@ -2587,6 +2612,14 @@ class Latch(Handle):
         """Returns the count."""
         return self._call(timeout, "count", read=read)
 
+    def configure(self, *, count: int, timeout: float | None = None) -> None:
+        """Changes the first count, which :meth:`reset` restores. A latch that was counted down or reset
+        keeps its present count until then.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        """
+        return self._call(timeout, "configure", count=count)
+
     def reset(self, count: int | None = None, *, timeout: float | None = None) -> None:
         """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
         return self._call(timeout, "reset", count)
@@ -2601,7 +2634,7 @@ class Barrier(Handle):
     continues.
 
     ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
-    give the same number or none.
+    give the same number or none. :meth:`configure` changes it.
 
     If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
     *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
@@ -2639,6 +2672,14 @@ class Barrier(Handle):
         A cancelled call leaves no party behind, which may take up to a second.
         """
         return self._obtain(timeout, "enter")
+
+    def configure(self, *, parties: int, timeout: float | None = None) -> None:
+        """Changes the number of parties for all clients. If that many or more wait, they all pass. A round
+        that has begun keeps its parties.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        """
+        return self._call(timeout, "configure", parties=parties)
 
     def abort(self, *, timeout: float | None = None) -> None:
         """Breaks the barrier: all calls of :meth:`wait` raise BrokenBarrier until :meth:`reset`."""
@@ -3668,6 +3709,9 @@ class Task(Held, Generic[V]):
     another worker may have the task. To choose another pause, or to give the task up, call :meth:`fail`
     in the block.
 
+    Put a timeout inside the block, where it raises an error. Around the block it is a cancellation, so a task
+    that always hangs would return to the head of the queue for ever.
+
     Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
     its place as if it had not been taken. They return False if the worker does not have the task any more:
     its lease was lost or its timeout has expired, and another worker may have the task now.
@@ -3711,11 +3755,13 @@ class Task(Held, Generic[V]):
         """Removes the task from the queue. Returns False if the worker does not have it any more."""
         return self._call(timeout, "complete")
 
-    def fail(self, retry_in: float | None = 0.0, *, timeout: float | None = None) -> bool:
+    def fail(self, retry_in: float | None = 0.0, *, error: str = "", timeout: float | None = None) -> bool:
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
         that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
+
+        From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``.
         """
-        return self._call(timeout, "fail", retry_in)
+        return self._call(timeout, "fail", retry_in, error=error)
 
     def extend(self, limit: float | None, *, timeout: float | None = None) -> bool:
         """Sets a new timeout, in seconds from now; None: no timeout. Returns False if the worker does not

@@ -46,6 +46,7 @@ _LONGER: Final = {
     "sorted_map": {"append"},
     "sorted_set": {"append"},
     "tree": {"put", "remove"},
+    "work_queue": {"get"},
 }
 """By type: methods with such names that make several requests there."""
 

@@ -371,7 +371,10 @@ class Held(_Managing):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
-        self._leave(Exception if error is not None and holding.has_failed(error) else kind)
+        if error is not None and holding.has_failed(error):
+            kind = Exception
+            self._inner._note_error(error)
+        self._leave(kind)
 
 
 def _check_callback(callback: object) -> None:

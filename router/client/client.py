@@ -609,6 +609,12 @@ class Client(Openers):
     def _session_seconds(self) -> float:
         return self._core.settings.timeout_ms / 1000
 
+    def _has_level(self, level: int) -> bool:
+        core = self._core
+        if core.level < level:
+            core.ask_level(self._driver.clock())
+        return core.level >= level
+
     def _warn(self, text: str) -> None:
         warn(text)
 

@@ -481,6 +481,7 @@ class SessionContext:
         "has_level_of_holds",
         "has_many_waits",
         "has_moved",
+        "level",
         "lost",
         "random",
         "session_id",
@@ -498,6 +499,8 @@ class SessionContext:
         """Calls that have an outcome."""
         self.lost: list[LeaseClock] = []
         """Leases lost since the last report."""
+        self.level = 0
+        """The highest feature level that a node has told."""
         self.has_level_of_holds = False
         """Whether the cluster's level is known to have JOIN."""
         self.has_many_waits = False

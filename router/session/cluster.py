@@ -84,6 +84,7 @@ class ClusterUpdates:
         self._cluster_id = cluster_id
         # The backup may be of a lower level.
         self._context.has_level_of_holds = self._context.has_many_waits = False
+        self._context.level = 0
         self._connections.routes.forget_cluster()
         for group in self._dispatcher.groups.values():
             group.forget_sessions(now_ms)
@@ -106,6 +107,7 @@ class ClusterUpdates:
         election timeout."""
         self._connections.map_came(now_ms)
         if items and type(items[0]) is int and items[0] >= LEVEL_OF_HOLDS:
+            self._context.level = max(self._context.level, items[0])
             self._context.has_level_of_holds = True
             self._context.has_many_waits = self._context.has_many_waits or items[0] >= LEVEL_OF_MANY_WAITS
         if items:

@@ -290,6 +290,11 @@ class SessionCore:
         """Whether the cluster is known to have level 8."""
         return self._context.has_level_of_holds
 
+    @property
+    def level(self) -> int:
+        """The feature level that the cluster is known to have; 0 below level 8."""
+        return self._context.level
+
     def ask_level(self, now_ms: int) -> None:
         """Asks a connected node for the cluster's level, which comes with the shard map."""
         for link in self._routes.nodes.values():

@@ -21,10 +21,12 @@ from quorate.primitives.errors import (
     SessionLost,
     TypeMismatch,
     Unavailable,
+    UpgradeNeeded,
 )
 from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.host.catalog import CatalogOp, Found, create_arguments, decode_found, mismatch_text
 from quorate.primitives.registry import handle, names
+from quorate.primitives.replicated.settings import values_in
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import PrimitiveId, SlotId
 from quorate.primitives.wire.limits import PARTITIONS_DEFAULT
@@ -46,12 +48,15 @@ class NameEntry:
     __slots__ = (
         "absent_up_to",
         "ahead",
+        "asks_settings",
         "differs",
         "found",
         "found_up_to",
         "key",
         "previous",
         "request",
+        "settings",
+        "settings_up_to",
         "slot",
         "waiting",
     )
@@ -74,6 +79,13 @@ class NameEntry:
         current and can name both configurations."""
         self.previous: Resolved | None = None
         """The name's deleted primitive, if calls waited for it. They create the name with its settings."""
+        self.settings: Found | None = None
+        """The primitive with the values that ``configure`` gave it, if a handle named another than its
+        first."""
+        self.settings_up_to = 0
+        """For calls up to this order, ``settings`` is the catalog's present answer."""
+        self.asks_settings = False
+        """Whether ``request`` asks for them."""
 
 
 class NameResolver:
@@ -162,6 +174,10 @@ class NameResolver:
         entry: NameEntry = call.entry
         entry.request = None
         answer, error = call.answer, call.error
+        if entry.asks_settings and (error is None or isinstance(error, (ProtocolError, UpgradeNeeded))):
+            entry.settings_up_to = call.order
+            if error is not None:  # An older node refuses the question, so nothing was configured.
+                return self._advance(entry)
         if error is not None:
             # After a lost session, ask again: creating a name twice has the same result as once.
             if isinstance(error, ConfigMismatch):
@@ -170,9 +186,12 @@ class NameResolver:
                 self._refuse(entry, call, error)
         elif answer is not None and answer.code == Code.OK:
             try:
-                entry.found, entry.previous = decode_found(answer.result), None
-                entry.found_up_to = call.order
-                self.found.append(entry.key)
+                if entry.asks_settings:
+                    entry.settings = decode_found(answer.result)
+                else:
+                    entry.found, entry.previous = decode_found(answer.result), None
+                    entry.found_up_to = call.order
+                    self.found.append(entry.key)
             except struct.error as damage:
                 self._refuse(entry, call, ProtocolError(f"the catalog's answer cannot be decoded: {damage}"))
         elif call.kind == CallKind.QUERY:
@@ -244,15 +263,18 @@ class NameResolver:
         while entry.request is None and (call := waiting.first()) is not None:
             found, ref = entry.found, call.ref
             if found is not None and ref is not None and not (call.create and found.deleting):
-                refusal = _refusal(ref, found)
+                refusal = _refusal(ref, found, entry.settings)
                 if refusal is None:
                     waiting.pop()
                     ready += self._resolve(entry, found, call, ref)
-                elif call.order <= entry.found_up_to:
+                elif call.order > entry.found_up_to:
+                    entry.found, entry.differs = None, True
+                elif call.order > entry.settings_up_to and ref.config and isinstance(refusal, ConfigMismatch):
+                    entry.request = self._catalog_request(entry, call, settings=True)
+                    ready.append(entry.request)
+                else:
                     waiting.pop()
                     self._context.finish(call, None, refusal)
-                else:
-                    entry.found, entry.differs = None, True
             elif call.order <= entry.absent_up_to and not call.create:
                 waiting.pop()
                 self._absent(call)
@@ -265,9 +287,12 @@ class NameResolver:
         """Finishes a call that creates nothing, because its primitive does not exist."""
         self._context.finish(call, _NOT_HELD if call.kind == CallKind.COMMAND else None)
 
-    def _catalog_request(self, entry: NameEntry, call: Call) -> Call:
+    def _catalog_request(self, entry: NameEntry, call: Call, *, settings: bool = False) -> Call:
         ref = call.ref
-        if call.create and ref is not None and not entry.differs:
+        entry.asks_settings = settings
+        if settings:
+            question = Call(CallKind.QUERY, Type.CATALOG, CatalogOp.LOOKUP, pack([*entry.key, True]), b"")
+        elif call.create and ref is not None and not entry.differs:
             args, body = create_arguments(ref.namespace, ref.name, ref.type, ref.partitions, ref.config)
             if entry.previous is not None and ref.config is None and call.resolutions:
                 args[3], body = entry.previous.spread, entry.previous.config
@@ -338,7 +363,7 @@ def _serial(call: Call) -> int:
     return call.serial
 
 
-def _refusal(ref: Reference, found: Found) -> Exception | None:
+def _refusal(ref: Reference, found: Found, settings: Found | None) -> Exception | None:
     """Returns the error for a call of ``ref`` if it may not use this primitive."""
     if ref.only is not None and ref.only.revision != found.revision:
         return Deleted(
@@ -349,7 +374,11 @@ def _refusal(ref: Reference, found: Found) -> Exception | None:
         return TypeMismatch(mismatch_text(ref.name, *kinds))
     asked = PARTITIONS_DEFAULT if ref.partitions is None else ref.partitions
     if ref.config is not None and not _fits(ref, found, asked):
-        return _config_mismatch(ref, found, asked)
+        later = values_in(settings.config) if settings and settings.revision == found.revision else []
+        if ref.config not in later:
+            if later:
+                found = found._replace(config=later[-1] if any(later[-1]) else b"")
+            return _config_mismatch(ref, found, asked)
     return None
 
 
@@ -374,6 +403,8 @@ def _config_mismatch(ref: Reference, found: Found, asked: int) -> ConfigMismatch
         return ConfigMismatch(f"{shown_name(ref.name)} exists with another configuration")
     had, wanted = _setting(option, found.config), _setting(option, ref.config or b"")
     text = f"{shown_name(ref.name)} exists with {had}, not {wanted}; leave {option} out to use it as it is"
+    if option != "kind":
+        text += f", or change it with configure({wanted})"
     if not found.config:
         text += f", or delete it and give {option} in every program: the first one to use it gave none"
         text += " (deleting erases its contents)"

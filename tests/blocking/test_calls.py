@@ -21,6 +21,14 @@ from tests.helpers.waiting import EXPIRY_S, GUARD_S, wait_until
 pytestmark = pytest.mark.cluster
 
 
+def test_a_dead_letter_keeps_the_error_of_a_threads_block(client: Client) -> None:
+    jobs = client.work_queue("with errors", attempts=1)
+    jobs.submit("bad")
+    with pytest.raises(KeyError), jobs.take():
+        raise KeyError("ann")
+    assert [task.error for task in jobs.dead_letters()] == ["KeyError: 'ann'"]
+
+
 def test_threads_share_a_client_and_exclude_each_other(client: Client) -> None:
     numbers, lock, inside = client.map("shared numbers"), client.lock("shared lock"), []
 

@@ -2,7 +2,8 @@
 
     python -P tests/compat/state_of_level_13.py DIRECTORY
 
-A dead client's session has marked calls: two with elements of a queue, and one that still waits.
+A dead client's session has marked calls: two with elements of a queue, and one that still waits. Settings
+were changed, and a dead letter has an error.
 """
 
 from __future__ import annotations
@@ -21,6 +22,13 @@ from quorate.shards.node.embedded import embedding
 from quorate.shards.replica.interfaces.settings import EngineSettings
 
 ELEMENTS = ["first", "second"]
+SETTINGS = {
+    "work_queue": "attempts",
+    "queue": "capacity",
+    "semaphore": "permits",
+    "barrier": "parties",
+    "latch": "count",
+}
 
 
 async def wait_and_die(directory: str) -> None:
@@ -29,6 +37,10 @@ async def wait_and_die(directory: str) -> None:
         quorate.embedded(directory, groups=1, session_timeout=3600) as client,
         trio.open_nursery() as nursery,
     ):
+        for kind, setting in SETTINGS.items():
+            await getattr(client, kind)(kind, **{setting: 3}).configure(**{setting: 1})
+        await client.work_queue("work_queue").submit("bad")
+        await (await client.work_queue("work_queue").take()).fail(error="no such user")
         mail = client.queue("mail")
         await mail.offer("creates it")
         await mail.take()
@@ -49,7 +61,12 @@ async def offer_and_die(directory: str) -> None:
 
 
 async def check(client: quorate.Client) -> None:
-    """Checks that the elements return when the session ends."""
+    """Checks that the elements return when the session ends, and that settings and errors are kept."""
+    for kind, setting in SETTINGS.items():
+        for number in (3, 1):
+            assert await getattr(client, kind)(kind, **{setting: number}).exists()
+    assert await client.barrier("barrier").parties() == 1
+    assert [task.error async for task in client.work_queue("work_queue").dead_letters()] == ["no such user"]
     mail = client.queue("mail")
     assert [await mail.take() for _ in ELEMENTS] == ELEMENTS
     assert await mail.poll() is None

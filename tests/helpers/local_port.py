@@ -307,6 +307,9 @@ class LocalPort:
     def _session_seconds(self) -> float:
         return 10.0
 
+    def _has_level(self, level: int) -> bool:
+        return True
+
     def _warn(self, text: str) -> None:
         raise AssertionError(text)
 

@@ -280,6 +280,9 @@ class SimPort:
     def _session_seconds(self) -> float:
         return self._owner.core.settings.timeout_ms / 1000
 
+    def _has_level(self, level: int) -> bool:
+        return self._owner.core.level >= level
+
     def _warn(self, text: str) -> None:
         raise AssertionError(text)
 

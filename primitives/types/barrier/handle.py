@@ -70,7 +70,7 @@ class Barrier(Handle):
     continues.
 
     ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
-    give the same number or none.
+    give the same number or none. :meth:`configure` changes it.
 
     If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
     *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
@@ -108,9 +108,7 @@ class Barrier(Handle):
         parties: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        if parties is not None and not 1 <= check_int64(parties, "parties") <= WAITERS_MAX:
-            raise ValueError(f"parties is 1 to {WAITERS_MAX}, not {parties}")
-        config = None if parties is None else U64.pack(parties)
+        config = None if parties is None else U64.pack(_check_parties(parties))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
 
     async def wait(self) -> int:
@@ -134,6 +132,13 @@ class Barrier(Handle):
         answer = await self._port.command(self._ref, Op.ENTER, [], deferred=True)
         lease = self._port.lease(self._ref)
         return Round(self._port, self._ref, PASSED.unpack(answer.result)[0], lease)
+
+    async def configure(self, *, parties: int) -> None:
+        """Changes the number of parties for all clients. If that many or more wait, they all pass. A round
+        that has begun keeps its parties.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        await self._configure(Op.CONFIGURE, _check_parties(parties))
 
     async def abort(self) -> None:
         """Breaks the barrier: all calls of :meth:`wait` raise BrokenBarrier until :meth:`reset`."""
@@ -161,6 +166,12 @@ class Barrier(Handle):
     async def _state(self, read: ReadLevel | None) -> tuple[Any, ...] | None:
         answer = await self._port.query(self._ref, QueryOp.STATE, [], read=read or self._read)
         return None if answer is None else STATE.unpack(answer.result)
+
+
+def _check_parties(parties: int) -> int:
+    if not 1 <= check_int64(parties, "parties") <= WAITERS_MAX:
+        raise ValueError(f"parties is 1 to {WAITERS_MAX}, not {parties}")
+    return parties
 
 
 publish(Barrier, BrokenBarrier, Round)

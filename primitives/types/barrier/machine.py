@@ -17,11 +17,13 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.arguments import CONDITION, bad_op
 from quorate.primitives.replicated.checked import CheckedMachine
 from quorate.primitives.replicated.gate import GATE_TABLES, PASSED, Gate
+from quorate.primitives.replicated.line import WAITERS_MAX
 from quorate.primitives.replicated.machine import OK, Context, Result, View
-from quorate.primitives.wire.operations import TOKEN, Operation, Operations, Space
+from quorate.primitives.wire.operations import TOKEN, Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
 
 
@@ -34,6 +36,7 @@ class Op:
     ENTER: Final = 4
     LEAVE: Final = 5
     QUIT: Final = 6
+    CONFIGURE: Final = 7
 
 
 class QueryOp:
@@ -58,6 +61,8 @@ _ENTER: Final = (Gate(2 + 2 * GATE_TABLES, b"\x02"), Gate(2 + 3 * GATE_TABLES, b
 """For rounds with an even and with an odd number."""
 _GATES: Final = (_WAIT, _LEAVE, *_ENTER)
 """By the first byte of their timers."""
+_BEGIN: Final = b"\x04"
+"""The timer that begins a round after the number of parties was lowered."""
 
 _ROW: Final = struct.Struct(">??QQQ")
 _BAD_OP: Final = bad_op("barrier")
@@ -91,7 +96,7 @@ def _save(ctx: Context, state: _State) -> None:
 
 def _needed(view: View) -> int:
     """The number of parties that the barrier needs."""
-    return int(U64.unpack(view.config)[0]) if len(view.config) == U64.size else PARTIES_DEFAULT
+    return settings.current(view, PARTIES_DEFAULT)
 
 
 def _wait(ctx: Context) -> Result:
@@ -172,6 +177,22 @@ def _leave(ctx: Context, token: int, *, wait: bool) -> Result:
     return answer
 
 
+def _configure(ctx: Context, parties: int) -> Result:
+    settings.store(ctx, parties)
+    if _WAIT.waiting(ctx) >= parties:
+        _WAIT.open(ctx)
+    if _state(ctx).present >= parties:
+        ctx.arm(0, _BEGIN)  # One gate may use up the command's rows.
+    return OK
+
+
+def _begin(ctx: Context) -> None:
+    state = _state(ctx)
+    if not state.running and state.present >= _needed(ctx):
+        _ENTER[state.round % 2].open(ctx)
+        _save(ctx, state._replace(running=True))
+
+
 class BarrierMachine(CheckedMachine):
     """The replicated half of :class:`Barrier`."""
 
@@ -205,6 +226,9 @@ class BarrierMachine(CheckedMachine):
                 " left",
             ),
             Op.QUIT: Operation("QUIT", TOKEN, space=Space.FREES, answer="as for LEAVE, but at once"),
+            Op.CONFIGURE: settings.describe(
+                Number("parties", 1, WAITERS_MAX), "Changes the number of parties. If enough wait, all pass"
+            ),
         },
         {
             QueryOp.STATE: Operation(
@@ -229,6 +253,8 @@ class BarrierMachine(CheckedMachine):
             return _wait(ctx)
         if op == Op.ENTER:
             return _enter(ctx)
+        if op == Op.CONFIGURE:
+            return _configure(ctx, args[0])
         return _break(ctx, broken=op == Op.ABORT)
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
@@ -240,8 +266,11 @@ class BarrierMachine(CheckedMachine):
         return Code.OK, STATE.pack(_needed(view), _WAIT.waiting(view), state.broken, present)
 
     def timer(self, ctx: Context, payload: bytes) -> None:
-        """Continues to answer those that waited."""
-        _GATES[payload[0]].timer(ctx, payload)
+        """Continues to answer those that waited, or begins a round."""
+        if payload == _BEGIN:
+            _begin(ctx)
+        else:
+            _GATES[payload[0]].timer(ctx, payload)
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Removes a slice of the session's parties or waiters. Breaks the barrier if one of them waited for

@@ -76,6 +76,13 @@ class Latch(Handle):
         answer = await self._port.query(self._ref, QueryOp.COUNT, [], read=read or self._read)
         return self._first if answer is None else int(U64.unpack(answer.result)[0])
 
+    async def configure(self, *, count: int) -> None:
+        """Changes the first count, which :meth:`reset` restores. A latch that was counted down or reset
+        keeps its present count until then.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        await self._configure(Op.CONFIGURE, _checked(count, "count", 1))
+
     async def reset(self, count: int | None = None) -> None:
         """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
         await self._port.command(self._ref, Op.RESET, [] if count is None else [_checked(count, "count", 0)])

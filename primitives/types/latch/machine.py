@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
 from quorate.primitives.replicated.gate import Gate
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
@@ -20,6 +21,7 @@ class Op:
     COUNT_DOWN: Final = 1
     WAIT: Final = 2
     RESET: Final = 3
+    CONFIGURE: Final = 4
 
 
 class QueryOp:
@@ -31,11 +33,12 @@ class QueryOp:
 _COUNT: Final = 0
 _GATE: Final = Gate(1, b"")
 _BAD_OP: Final = bad_op("latch")
+_CONFIGURE: Final = settings.describe(Number("count", 1), "Changes the initial count")
 
 
 def _first(view: View) -> int:
-    """The count that the latch was created with, 1 by default."""
-    return int(U64.unpack(view.config)[0]) if len(view.config) == U64.size else 1
+    """The initial count, 1 by default."""
+    return settings.current(view, 1)
 
 
 def _count(view: View) -> int:
@@ -73,9 +76,10 @@ class LatchMachine(Machine):
                 Number("count"),
                 optional=1,
                 space=Space.NEEDED,
-                doc="Without `count`, restores the count that the latch was created with",
+                doc="Without `count`, restores the initial count",
                 answer="the count, u64",
             ),
+            Op.CONFIGURE: _CONFIGURE,
         },
         {QueryOp.COUNT: Operation("COUNT", answer="u64")},
         has_capacity=True,
@@ -87,6 +91,8 @@ class LatchMachine(Machine):
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
+        if op == Op.CONFIGURE:
+            return settings.configure(ctx, _CONFIGURE, args, body)
         if op not in (Op.COUNT_DOWN, Op.WAIT, Op.RESET):
             return _BAD_OP
         if body or len(args) > 1 or (args and not within(args[0], 0, INT_MAX)):

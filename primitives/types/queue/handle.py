@@ -48,7 +48,7 @@ class Queue(WatchedHandle, Generic[V]):
     Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
     queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
     without ``capacity`` uses the queue as it is. Give it in every program: the first write creates the queue,
-    even if it is that of a taker.
+    even if it is that of a taker. :meth:`configure` changes it.
 
     :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
     cancelled, the element returns to its place. **An element is lost** if the client dies, or loses its
@@ -99,10 +99,16 @@ class Queue(WatchedHandle, Generic[V]):
         capacity: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        if capacity is not None and check_int64(capacity, "capacity") < 1:
-            raise ValueError(f"a queue's capacity is from 1, not {capacity}")
-        config = None if capacity is None else U64.pack(capacity)
+        config = None if capacity is None else U64.pack(_check_capacity(capacity))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read, codec=codec_of(type))
+
+    async def configure(self, *, capacity: int | None) -> None:
+        """Changes the capacity for all clients; 0 or None: no limit. Elements beyond it stay.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        await self._configure(
+            Op.CONFIGURE, 0 if capacity is None or capacity == 0 else _check_capacity(capacity)
+        )
 
     async def offer(self, value: V) -> int:
         """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
@@ -218,6 +224,12 @@ class Queue(WatchedHandle, Generic[V]):
             progress=progress,
             buffer_bytes=buffer_bytes,
         )
+
+
+def _check_capacity(capacity: int) -> int:
+    if check_int64(capacity, "capacity") < 1:
+        raise ValueError(f"a queue's capacity is from 1, not {capacity}")
+    return capacity
 
 
 publish(Queue, QueueFull)

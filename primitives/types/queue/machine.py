@@ -17,6 +17,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.arguments import (
     BAD_ARGS,
     BAD_VALUE,
@@ -37,6 +38,7 @@ from quorate.primitives.wire.operations import (
     SIZE,
     Body,
     Length,
+    Number,
     Operation,
     Operations,
     Space,
@@ -59,6 +61,7 @@ class Op:
     POLL: Final = 3
     TAKE: Final = 4
     CLEAR: Final = 5
+    CONFIGURE: Final = 6
 
 
 class QueryOp:
@@ -171,8 +174,8 @@ def _serve(ctx: Context, state: _State) -> None:
 
 def _offer(ctx: Context, values: list[bytes]) -> Result:
     state = _state(ctx)
-    config = ctx.config
-    if len(config) == U64.size and state.size + len(values) > U64.unpack(config)[0]:
+    capacity = settings.current(ctx, -1)
+    if 0 <= capacity < state.size + len(values):
         return CONDITION
     tail = state.tail
     for value in values:
@@ -239,12 +242,18 @@ def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
     return OK
 
 
+def _configure(ctx: Context, args: list[Any], body: bytes) -> Result:
+    return settings.configure(ctx, _CONFIGURE, args, body)
+
+
+_CONFIGURE: Final = settings.describe(Number("capacity"), "Changes the capacity; 0: no limit")
 _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.OFFER: _offer_one,
     Op.OFFER_MANY: _offer_many,
     Op.POLL: _poll,
     Op.TAKE: _take,
     Op.CLEAR: _clear,
+    Op.CONFIGURE: _configure,
 }
 
 
@@ -285,6 +294,7 @@ class QueueMachine(Machine):
                 answer="index u64 and value",
             ),
             Op.CLEAR: CLEAR,
+            Op.CONFIGURE: _CONFIGURE,
         },
         {
             QueryOp.PEEK: Operation(

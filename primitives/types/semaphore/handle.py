@@ -171,7 +171,8 @@ class Semaphore(Handle, Acquirer[Permit]):
             if present != self._first:
                 raise ConfigMismatch(
                     f"{self.name!r} exists with permits={present}, not permits={self._first}; "
-                    "leave permits out to use it as it is"
+                    "leave permits out to use it as it is, "
+                    f"or change it with configure(permits={self._first})"
                 ) from None
             self._ref = free
         return await make()
@@ -186,6 +187,12 @@ class Semaphore(Handle, Acquirer[Permit]):
             return None
         lease = self._port.lease(self._ref)
         return Permit(self._port, self._ref, U64.unpack(answer.result)[0], lease, permits)
+
+    async def configure(self, *, permits: int) -> None:
+        """Changes the number of all permits like :meth:`resize`, whichever number this handle names.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        await self._configure(Op.CONFIGURE, _count(permits))
 
     async def resize(self, permits: int) -> None:
         """Sets the number of all permits. Those that are held stay held, even if they are more. A call that

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.replicated.permits import PAGE, Permits
@@ -24,6 +25,7 @@ class Op:
     RELEASE: Final = 3
     RESIZE: Final = 4
     CHECK: Final = 5
+    CONFIGURE: Final = 6
 
 
 class QueryOp:
@@ -71,6 +73,7 @@ class SemaphoreMachine(Machine):
                 "RESIZE", PERMITS, space=Space.NEEDED, doc="Sets the total number of permits"
             ),
             Op.CHECK: CHECK,
+            Op.CONFIGURE: settings.describe(PERMITS, "Like RESIZE, and adds both numbers to the settings"),
         },
         {
             QueryOp.STATE: Operation(
@@ -93,7 +96,7 @@ class SemaphoreMachine(Machine):
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
-        if not Op.ACQUIRE <= op <= Op.CHECK:
+        if not Op.ACQUIRE <= op <= Op.CONFIGURE:
             return bad_op(self.NAME)
         if body or len(args) != 1 or type(args[0]) is not int:
             return BAD_ARGS
@@ -103,9 +106,12 @@ class SemaphoreMachine(Machine):
             return _PERMITS.check(ctx, args[0])
         if not within(args[0], 1, PERMITS_MAX):
             return BAD_ARGS
-        if op == Op.RESIZE:
+        if op == Op.RESIZE or op == Op.CONFIGURE:
             if not ctx.use():
                 return _DRAINS
+            if op == Op.CONFIGURE:
+                settings.store(ctx, _PERMITS.state(ctx).limit)  # Handles may name the number of a RESIZE.
+                settings.store(ctx, args[0])
             _PERMITS.resize(ctx, args[0])
             return OK
         return _PERMITS.acquire(ctx, args[0], wait=op == Op.ACQUIRE)

@@ -29,7 +29,16 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.levels import LEVEL_OF_ERRORS
 from quorate.primitives.public import publish
+from quorate.primitives.types.work_queue.handle_failures import (
+    Pauses,
+    encode_error,
+    errors_of,
+    note_cancelled,
+    pauses,
+    text_of,
+)
 from quorate.primitives.types.work_queue.machine import (
     CLEARING,
     INFO,
@@ -74,6 +83,9 @@ class TaskInfo(Generic[V]):
     """The number of the worker's session in the queue's group; 0 if no worker has the task."""
     reason: str = ""
     """Why the task is dead; empty if it is not."""
+    error: str = ""
+    """The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
+    ended without one, in a transaction's result, and below feature level 13."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,13 +125,39 @@ def _listed(codec: Codec, id: bytes, row: bytes) -> tuple[Any, int]:
     return codec.read(row[INFO.size :]), int(U64.unpack_from(row)[0])
 
 
-def _info(codec: Codec, id: bytes, row: bytes) -> TaskInfo:
+def _info(codec: Codec, errors: dict[int, str], id: bytes, row: bytes) -> TaskInfo:
     _, order, attempts, state, due, session = INFO.unpack_from(row)
     reason = ""
     if state == TaskState.DEAD:
         reason = f"{due} workers were lost while they had it" if due else "its attempts failed"
     value = codec.read(row[INFO.size :])
-    return TaskInfo(_number(id), value, rank(order), attempts, STATES[state], session=session, reason=reason)
+    error = errors.get(_number(id), "")
+    return TaskInfo(
+        _number(id), value, rank(order), attempts, STATES[state], session=session, reason=reason, error=error
+    )
+
+
+class _Tasks(Walk[TaskInfo[V]]):
+    """Iterates over tasks, and reads the errors of each page's dead letters."""
+
+    __slots__ = ("_errors", "_errors_of", "_page")
+
+    def __init__(self, port: ClientPort, ref: Reference, op: int, codec: Codec, read: ReadLevel) -> None:
+        self._errors: Final[dict[int, str]] = {}
+        self._errors_of: Final = partial(errors_of, port, ref, read)
+        self._page: list[tuple[bytes, bytes]] = []
+        """The rows that wait for their errors. They outlast a cancelled step."""
+        super().__init__(port, ref, op, partial(_info, codec, self._errors), values=True, read=read)
+
+    async def _turn(self) -> None:
+        if not self._page:
+            await super()._turn()
+            self._page = list(self._rows)
+            self._rows.clear()
+        self._errors.clear()
+        self._errors.update(await self._errors_of(self._page))
+        self._rows.extend(self._page)
+        self._page = []
 
 
 def _limit_end(limit_ms: int, asked: float, now: float) -> float:
@@ -141,6 +179,9 @@ class Task(Held, Generic[V]):
     expires, the block continues, and :attr:`lost` is true after it: another worker may have the task. To
     choose another pause, or to give the task up, call :meth:`fail` in the block.
 
+    Put a timeout inside the block, where it raises an error. Around the block it is a cancellation, so a task
+    that always hangs would return to the head of the queue for ever.
+
     Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
     its place as if it had not been taken. They return False if the worker does not have the task any more:
     its lease was lost or its timeout has expired, and another worker may have the task now.
@@ -155,6 +196,7 @@ class Task(Held, Generic[V]):
 
     __slots__ = (
         "_ended",
+        "_error",
         "_is_taken",
         "_retry_ms",
         "_until",
@@ -184,6 +226,8 @@ class Task(Held, Generic[V]):
         """The command that finishes the task, with its last arguments."""
         self._ended: Callable[[Task[V]], None] | None = None
         """Called once when the worker is done with the task."""
+        self._error = ""
+        """The error of its block in another thread."""
         self._is_taken = False
         """Whether the queue has said that this worker does not have the task any more."""
         self.id: Final[int] = id
@@ -214,10 +258,17 @@ class Task(Held, Generic[V]):
         """Removes the task from the queue. Returns False if the worker does not have it any more."""
         return await self._finish(Op.COMPLETE)
 
-    async def fail(self, retry_in: float | None = 0.0) -> bool:
+    async def fail(self, retry_in: float | None = 0.0, *, error: str = "") -> bool:
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
-        that is None, or if it has no attempts left. Returns False if the worker does not have it any more."""
-        return await self._finish(Op.FAIL, _retry_ms(retry_in))
+        that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
+
+        From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``."""
+        return await self._finish(Op.FAIL, *self._failure(_retry_ms(retry_in), error))
+
+    def _failure(self, retry_ms: int | None, error: str) -> list[Any]:
+        """The last arguments of FAIL. An older cluster would refuse the text, and leave the task assigned."""
+        text = encode_error(error)
+        return [retry_ms, text] if text and self._port._has_level(LEVEL_OF_ERRORS) else [retry_ms]
 
     async def extend(self, limit: float | None) -> bool:
         """Sets a new timeout, in seconds from now; None: no timeout. Returns False if the worker does not
@@ -259,9 +310,14 @@ class Task(Held, Generic[V]):
     def _unconfirmed(self) -> None:
         raise SessionLost(f"the lease was lost before task {self.id} was completed: it may run again")
 
+    def _note_error(self, error: BaseException) -> None:
+        self._error = text_of(error)
+
     async def _release_after_error(self, error: BaseException) -> None:
         if has_failed(error):
-            self._verdict = (Op.FAIL, [self._retry_ms])
+            self._verdict = (Op.FAIL, self._failure(self._retry_ms, self._error or text_of(error)))
+        elif not self._released and not self.lost:
+            note_cancelled(self._port, self._ref, self.id)
         await super()._release_after_error(error)
 
     @property
@@ -395,6 +451,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
     that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.
     Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
     it is. Give it in every program: the first write creates the queue, even if it is a worker's.
+    :meth:`configure` changes it.
 
     A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
     ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.
@@ -442,9 +499,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         attempts: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        if attempts is not None and check_int64(attempts, "attempts") < 1:
-            raise ValueError(f"a task has at least 1 attempt, not {attempts}")
-        config = None if attempts is None else U64.pack(attempts)
+        config = None if attempts is None else U64.pack(_check_attempts(attempts))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read, codec=codec_of(type))
 
     async def submit(
@@ -476,7 +531,14 @@ class WorkQueue(WatchedHandle, Generic[V]):
             ids += range(start, start + len(part))
         return ids
 
-    def work(self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0) -> Work[V]:
+    def work(
+        self,
+        n: int = 1,
+        *,
+        limit: float | None = None,
+        retry_in: float | None = 1.0,
+        retry_max: float | None = None,
+    ) -> Work[V]:
         """Iterates over tasks for this worker, with ``async for``, until :meth:`Work.close` is called. The
         worker has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
         block for each in a task group to work on several at once. A task that is lost, removed or past its
@@ -489,47 +551,64 @@ class WorkQueue(WatchedHandle, Generic[V]):
         """
         if type(n) is not int or n < 1:
             raise ValueError(f"a worker has at least 1 task at a time, not {n!r}")
-        limit_ms, retry_ms = _limit_ms(limit), _retry_ms(retry_in)
-        return Work(lambda: self._take(limit_ms, retry_ms), n)
+        limit_ms, retry = _limit_ms(limit), pauses(retry_in, retry_max)
+        return Work(lambda: self._take(limit_ms, retry), n)
 
-    async def take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task[V]:
+    async def take(
+        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None
+    ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
         After ``limit`` seconds another worker gets the task, even if this one is alive, unless it is finished
         or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
         raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
-        None.
+        None. In Python, ``retry_max`` lets that pause double with each attempt, up to that many seconds.
 
         Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
         cancelled call leaves the queue as it was, which may take up to a second.
         """
-        return await self._take(_limit_ms(limit), _retry_ms(retry_in))
+        return await self._take(_limit_ms(limit), pauses(retry_in, retry_max))
 
-    async def _take(self, limit_ms: int, retry_ms: int | None) -> Task[V]:
+    async def _take(self, limit_ms: int, retry: Pauses) -> Task[V]:
         asked = self._port.clock_seconds()
         answer = await self._port.command(self._ref, Op.TAKE, [limit_ms], deferred=True)
         until = _limit_end(limit_ms, asked, self._port.clock_seconds())
         lease = self._port.lease(self._ref)
-        return Task(self._port, self._ref, answer.result, lease, retry_ms, until=until, codec=self._codec)
+        return Task(
+            self._port,
+            self._ref,
+            answer.result,
+            lease,
+            retry.after(answer.result),
+            until=until,
+            codec=self._codec,
+        )
 
-    async def try_take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task[V] | None:
+    async def try_take(
+        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None
+    ) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none."""
-        taken = await self._take_many(1, _limit_ms(limit), _retry_ms(retry_in), wait=False)
+        taken = await self._take_many(1, _limit_ms(limit), pauses(retry_in, retry_max), wait=False)
         return taken[0] if taken else None
 
     async def take_many(
-        self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0
+        self,
+        n: int,
+        *,
+        limit: float | None = None,
+        retry_in: float | None = 1.0,
+        retry_max: float | None = None,
     ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
         order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB."""
         if type(n) is not int or n < 1:
             raise ValueError(f"a worker takes at least 1 task, not {n!r}")
-        return await self._take_many(min(n, MANY_MAX), _limit_ms(limit), _retry_ms(retry_in), wait=True)
+        return await self._take_many(
+            min(n, MANY_MAX), _limit_ms(limit), pauses(retry_in, retry_max), wait=True
+        )
 
-    async def _take_many(
-        self, most: int, limit_ms: int, retry_ms: int | None, *, wait: bool
-    ) -> list[Task[V]]:
+    async def _take_many(self, most: int, limit_ms: int, retry: Pauses, *, wait: bool) -> list[Task[V]]:
         asked = self._port.clock_seconds()
         answer = await self._port.command(self._ref, Op.TAKE_MANY, [limit_ms, most, wait], deferred=True)
         if answer.code != Code.OK:
@@ -537,7 +616,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         lease, series = self._port.lease(self._ref), decode_series(answer.result[len(SEVERAL) :])
         until = _limit_end(limit_ms, asked, self._port.clock_seconds())
         return [
-            Task(self._port, self._ref, one, lease, retry_ms, until=until, codec=self._codec)
+            Task(self._port, self._ref, one, lease, retry.after(one), until=until, codec=self._codec)
             for one in series
             if one is not None
         ]
@@ -583,6 +662,15 @@ class WorkQueue(WatchedHandle, Generic[V]):
                 if task._released:
                     task._release_lease()
         return [at in held and not task._is_taken for at, task in enumerate(tasks)]
+
+    async def configure(self, *, attempts: int | None) -> None:
+        """Changes how often a task may fail, for all clients; 0 or None: no limit. It applies to each task
+        from its next failure on. Dead letters stay until you :meth:`retry` them.
+
+        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        await self._configure(
+            Op.CONFIGURE, 0 if attempts is None or attempts == 0 else _check_attempts(attempts)
+        )
 
     async def set_limits(
         self,
@@ -635,7 +723,8 @@ class WorkQueue(WatchedHandle, Generic[V]):
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
         if answer is None or answer.code != Code.OK:
             return None
-        return _info(self._codec, U64.pack(id), answer.result)
+        row = U64.pack(id), answer.result
+        return _info(self._codec, await errors_of(self._port, self._ref, read or self._read, [row]), *row)
 
     async def stats(self, *, read: ReadLevel | None = None) -> WorkStats:
         """Returns the numbers of tasks by state, and of waiting workers."""
@@ -674,8 +763,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         return self._walk(QueryOp.DEAD_PAGE, read)
 
     def _walk(self, op: int, read: ReadLevel | None) -> AsyncIterator[TaskInfo[V]]:
-        made = partial(_info, self._codec)
-        return Walk(self._port, self._ref, op, made, values=True, read=read or self._read)
+        return _Tasks(self._port, self._ref, op, self._codec, read or self._read)
 
     def watch(
         self,
@@ -721,6 +809,12 @@ def _check_id(id: int) -> int:
     if check_int64(id, "id") < 0:
         raise ValueError(f"a task's id is not negative, as {id} is")
     return id
+
+
+def _check_attempts(attempts: int) -> int:
+    if check_int64(attempts, "attempts") < 1:
+        raise ValueError(f"a task has at least 1 attempt, not {attempts}")
+    return attempts
 
 
 publish(Task, TaskInfo, Work, WorkLimits, WorkQueue, WorkStats)

@@ -20,7 +20,8 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.levels import LEVEL_OF_MORE_TYPES, LEVEL_OF_TASK_TOOLS
+from quorate.primitives.levels import LEVEL_OF_ERRORS, LEVEL_OF_MORE_TYPES, LEVEL_OF_TASK_TOOLS
+from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.arguments import (
     BAD_ARGS,
     CONDITION,
@@ -72,19 +73,22 @@ from quorate.primitives.wire.operations import (
     TOKEN,
     Body,
     Boolean,
+    Bytes,
     Length,
     Number,
     Operation,
     Operations,
     Space,
 )
-from quorate.primitives.wire.pages import decode_series, encode_page
+from quorate.primitives.wire.pages import decode_series, encode_page, encode_series
 from quorate.primitives.wire.records import U64
 
 SUBMIT_MAX: Final = 200
 """Tasks that one command submits."""
 MANY_MAX: Final = 100
 """Tasks that one command takes, completes, or looks at to remove those that wait."""
+ERROR_BYTES_MAX: Final = 500
+"""The text that a dead letter keeps of its last error."""
 SLICE_HELD: Final = 50
 """Tasks of an ended session that one command returns."""
 
@@ -106,6 +110,7 @@ class Op:
     COMPLETE_MANY: Final = 12
     CLEAR_WAITING: Final = 13
     SET_LIMITS: Final = 14
+    CONFIGURE: Final = 15
 
 
 class QueryOp:
@@ -116,6 +121,7 @@ class QueryOp:
     DEAD_PAGE: Final = 3
     GET: Final = 4
     LIMITS: Final = 5
+    ERRORS: Final = 6
 
 
 INFO: Final = struct.Struct(">QQIBQQ")
@@ -198,6 +204,9 @@ def _assigned(view: View, state: State, id: int, session: int, token: int) -> Ta
 
 def _finish(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
     """Executes COMPLETE, FAIL, RELEASE or EXTEND."""
+    error = b""
+    if op == Op.FAIL and len(args) == 4 and _ERROR.size(args[3]):
+        args, error = args[:3], args[3]
     if body or len(args) != (2 if op == Op.COMPLETE or op == Op.RELEASE else 3):
         return BAD_ARGS
     if not within(args[0], 0, INT_MAX) or not within(args[1], 0, INT_MAX):
@@ -213,7 +222,7 @@ def _finish(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         state = tasks.remove(ctx, state, id, task)
         tasks.save_freed(ctx, state._replace(completed=state.completed + 1))
     elif op == Op.FAIL:
-        serve(ctx, tasks.fail(ctx, state, id, task, args[2]))
+        serve(ctx, tasks.fail(ctx, state, id, task, args[2], error=error))
     elif op == Op.RELEASE:
         serve(ctx, tasks.release(ctx, state, id, task))
     else:
@@ -316,6 +325,10 @@ def _set_limits(ctx: Context, args: list[Any], body: bytes) -> Result:
     return OK
 
 
+def _configure(ctx: Context, args: list[Any], body: bytes) -> Result:
+    return settings.configure(ctx, _CONFIGURE, args, body)
+
+
 _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.SUBMIT: _submit,
     Op.TAKE: _take,
@@ -327,6 +340,7 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.COMPLETE_MANY: _complete_many,
     Op.CLEAR_WAITING: _clear_waiting,
     Op.SET_LIMITS: _set_limits,
+    Op.CONFIGURE: _configure,
 }
 
 
@@ -334,7 +348,7 @@ def _shown(view: View, id: int, task: TaskRow) -> bytes:
     """Encodes a task for an answer."""
     (revision,) = U64.unpack_from(task.event_id)
     (due_ms,) = U64.unpack_from(task.timer)
-    if task.state == TaskState.DEAD and len(view.config) == U64.size:
+    if task.state == TaskState.DEAD and tasks.attempts_max(view) >= 0:
         lost = tasks.losses(view, id, task)
         due_ms = lost if lost >= LOST_MAX else 0
     head = INFO.pack(revision, task.rank, task.attempts, task.state, due_ms, task.session)
@@ -356,6 +370,16 @@ _ID: Final = Number("id")
 _PRIORITY: Final = Number("priority", INT_MIN, INT_MAX)
 _DELAY: Final = Number("delay", 0, TTL_MS_MAX)
 _LIMIT: Final = Number("limit", 0, TTL_MS_MAX)
+_ERROR: Final = Bytes("error", 0, ERROR_BYTES_MAX)
+_CONFIGURE: Final = settings.describe(Number("attempts"), "Changes the attempts for each task; 0: no limit")
+_ERRORS: Final = Operation(
+    "ERRORS",
+    each=(_ID,),
+    least=1,
+    most=MANY_MAX,
+    level=LEVEL_OF_ERRORS,
+    answer="for each task, `length u32` and the `error` with which it died, if any",
+)
 
 
 class WorkQueueMachine(Machine):
@@ -398,9 +422,11 @@ class WorkQueueMachine(Machine):
                 _ID,
                 TOKEN,
                 Number("delay", 0, TTL_MS_MAX, or_none=True),
+                later=(_ERROR,),
+                later_level=LEVEL_OF_ERRORS,
                 space=Space.NEEDED,
                 doc="The task is ready again after `delay`. It is dead if that is null, or if it has no"
-                " attempts left",
+                " attempts left. A dead task keeps `error`, a text in UTF-8",
                 answer="CONDITION: this session does not have the task under this token",
             ),
             Op.RELEASE: Operation(
@@ -492,6 +518,7 @@ class WorkQueueMachine(Machine):
                 doc="`rate` tasks start in `per` ms, `burst` of them together, and `running` are assigned at"
                 " most; 0 and null: no limit",
             ),
+            Op.CONFIGURE: _CONFIGURE,
         },
         {
             QueryOp.STATS: Operation(
@@ -518,6 +545,7 @@ class WorkQueueMachine(Machine):
             QueryOp.LIMITS: Operation(
                 "LIMITS", answer="rate, per and burst, u64 each; running i64, below 0: no limit"
             ),
+            QueryOp.ERRORS: _ERRORS,
         },
         has_capacity=True,
         level=LEVEL_OF_MORE_TYPES,
@@ -568,6 +596,11 @@ class WorkQueueMachine(Machine):
                 return BAD_ARGS
             task = find(view, state, args[0])
             return CONDITION if task is None else (Code.OK, _shown(view, args[0], task))
+        if op == QueryOp.ERRORS:
+            if not _ERRORS.permits(args, body):
+                return BAD_ARGS
+            errors = [view.view(DEAD).get(U64.pack(id)) if id > state.cleared else None for id in args]
+            return Code.OK, encode_series(iter([error or b"" for error in errors]), INT_MAX)
         if op != QueryOp.STATS and op != QueryOp.LIMITS:
             return _BAD_OP
         if args:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_LOSSES
+from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.line import Line
 from quorate.primitives.replicated.machine import Context, Result, View
 from quorate.primitives.types.work_queue.machine_pace import (
@@ -69,7 +70,7 @@ _READY: Final = 2
 HELD: Final = 3
 """Session and id of an assigned task, 8 bytes each → nothing."""
 DEAD: Final = 4
-"""Id of a dead task → nothing."""
+"""Id of a dead task → the text of its last error, which may be empty."""
 LINE: Final = Line(5)
 """The workers that wait, in the tables 5 and 6. Each has its timeout, 8 bytes, and the number of tasks
 that it wants, 8 bytes, if it asked for several."""
@@ -221,6 +222,11 @@ def leave(ctx: Context, state: State, id: int, task: TaskRow) -> State:
     return state._replace(assigned=state.assigned - 1)
 
 
+def attempts_max(view: View) -> int:
+    """How often a task may fail; below 0: there is no limit."""
+    return settings.current(view, -1)
+
+
 def losses(view: View, id: int, task: TaskRow) -> int:
     """How many of a task's attempts were lost."""
     if not task.attempts or view.level < LEVEL_OF_LOSSES:
@@ -250,15 +256,14 @@ def _erase(ctx: Context, id: int, task: TaskRow, kind: int) -> None:
     ctx.emit(kind, key, previous=task.event_id)
 
 
-def fail(ctx: Context, state: State, id: int, task: TaskRow, delay_ms: int | None) -> State:
+def fail(
+    ctx: Context, state: State, id: int, task: TaskRow, delay_ms: int | None, *, error: bytes = b""
+) -> State:
     """Ends an attempt: the task is ready after the delay. It is dead if that is None, or if it has no
     attempts left."""
     state = leave(ctx, state, id, task)
-    config = ctx.config
-    if delay_ms is None or (
-        len(config) == U64.size and task.attempts - losses(ctx, id, task) >= U64.unpack(config)[0]
-    ):
-        return _bury(ctx, state, id, task)
+    if delay_ms is None or 0 <= attempts_max(ctx) <= task.attempts - losses(ctx, id, task):
+        return _bury(ctx, state, id, task, error)
     ctx.emit(RETURNED, U64.pack(id))
     return delay(ctx, state, id, task, delay_ms)
 
@@ -271,16 +276,16 @@ def lose(ctx: Context, state: State, id: int, task: TaskRow) -> State:
     lost = losses(ctx, id, task) + 1
     ctx.table(_LOST).put(U64.pack(id), U64.pack(lost))
     state = leave(ctx, state, id, task)
-    if lost >= LOST_MAX and len(ctx.config) == U64.size:
+    if lost >= LOST_MAX and attempts_max(ctx) >= 0:
         return _bury(ctx, state, id, task)
     ctx.emit(RETURNED, U64.pack(id))
     return make_ready(ctx, state, id, task)
 
 
-def _bury(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+def _bury(ctx: Context, state: State, id: int, task: TaskRow, error: bytes = b"") -> State:
     """Makes a task, which is in no state, a dead letter."""
     put(ctx, id, task._replace(state=TaskState.DEAD, session=0, token=0, timer=NO_TIMER))
-    ctx.table(DEAD).put(U64.pack(id), b"")
+    ctx.table(DEAD).put(U64.pack(id), error)
     ctx.emit(DIED, U64.pack(id))
     return state._replace(dead=state.dead + 1)
 

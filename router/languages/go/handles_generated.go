@@ -1614,7 +1614,7 @@ func (h Set[K]) Position(ctx context.Context) (Position, bool, error) {
 // Elements are values like a map's. WithCapacity (from 1) limits their number if it is given when the queue
 // is created. Offering to a full queue fails with [ErrQueueFull] and changes nothing. A handle without
 // WithCapacity uses the queue as it is. Give it in every program: the first write creates the queue, even if
-// it is that of a taker.
+// it is that of a taker. Configure changes it.
 //
 // Poll and Take remove an element and deliver it to this caller only. If the call is cancelled, the element
 // returns to its place. **An element is lost** if the client dies, or loses its lease, after the queue has
@@ -1643,6 +1643,22 @@ type QueueSteps[V any] struct{ handle }
 // Step gives the methods as steps for [Client.Transact].
 func (h Queue[V]) Step() QueueSteps[V] {
 	return QueueSteps[V]{h.handle}
+}
+
+var methodQueue_Configure = method{path: "/quorate.v1.QueueService/Configure"}
+
+// Configure is [Queue.Configure] as a step.
+func (h QueueSteps[V]) Configure(capacity int64) *Step[struct{}] {
+	s := newStep(&h.handle, &methodQueue_Configure, nil, getNothing)
+	putInt(&s.writer, 2, capacity)
+	return s
+}
+
+// Configure changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+//
+// Handles that name this value or an earlier one keep working. Needs feature level 13.
+func (h Queue[V]) Configure(ctx context.Context, capacity int64) error {
+	return h.Step().Configure(capacity).do(ctx)
 }
 
 var methodQueue_Offer = method{path: "/quorate.v1.QueueService/Offer"}
@@ -2342,7 +2358,7 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 // WithAttempts (from 1) limits how often a task may fail, if it is given when the queue is created. After
 // that the task is a dead letter: DeadLetters lists them, and Retry queues one again. Without it, a task is
 // tried until a worker completes it. A handle without WithAttempts uses the queue as it is. Give it in every
-// program: the first write creates the queue, even if it is a worker's.
+// program: the first write creates the queue, even if it is a worker's. Configure changes it.
 //
 // A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
 // WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its Reason says so.
@@ -2473,6 +2489,23 @@ func (h WorkQueueSteps[V]) CompleteMany(tasks []*Task[V]) *Step[[]bool] {
 // whether it did: see Complete. Fails with [ErrInvalidArgument] for a task of another queue or client.
 func (h WorkQueue[V]) CompleteMany(ctx context.Context, tasks []*Task[V]) ([]bool, error) {
 	return h.Step().CompleteMany(tasks).run(ctx)
+}
+
+var methodWorkQueue_Configure = method{path: "/quorate.v1.WorkQueueService/Configure"}
+
+// Configure is [WorkQueue.Configure] as a step.
+func (h WorkQueueSteps[V]) Configure(attempts int64) *Step[struct{}] {
+	s := newStep(&h.handle, &methodWorkQueue_Configure, nil, getNothing)
+	putInt(&s.writer, 2, attempts)
+	return s
+}
+
+// Configure changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each
+// task from its next failure on. Dead letters stay until you Retry them.
+//
+// Handles that name this value or an earlier one keep working. Needs feature level 13.
+func (h WorkQueue[V]) Configure(ctx context.Context, attempts int64) error {
+	return h.Step().Configure(attempts).do(ctx)
 }
 
 var methodWorkQueue_SetLimits = method{path: "/quorate.v1.WorkQueueService/SetLimits", options: []parameter{{"WithRate", 2, "int"}, {"WithPer", 3, "seconds"}, {"WithBurst", 4, "int"}, {"WithRunning", 5, "int"}}}
@@ -2707,7 +2740,7 @@ func (h *Task[V]) Complete(ctx context.Context) (bool, error) {
 	return h.Step().Complete().run(ctx)
 }
 
-var methodTask_Fail = method{path: "/quorate.v1.TaskService/Fail", ends: true, options: []parameter{{"WithRetryIn", 2, "seconds"}}}
+var methodTask_Fail = method{path: "/quorate.v1.TaskService/Fail", ends: true, options: []parameter{{"WithRetryIn", 2, "seconds"}, {"WithError", 3, "str"}}}
 
 // Fail is [Task.Fail] as a step.
 func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
@@ -2718,7 +2751,9 @@ func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
 // Fail ends this attempt. The task is tried again after WithRetryIn seconds. It becomes a dead letter if that
 // is nothing, or if it has no attempts left. Returns false if the worker does not have it any more.
 //
-// Options: [WithRetryIn] ([Forever]: never).
+// From feature level 13 on, a dead letter keeps the first 500 bytes of WithError.
+//
+// Options: [WithRetryIn] ([Forever]: never), [WithError].
 func (h *Task[V]) Fail(ctx context.Context, options ...Option) (bool, error) {
 	return h.Step().Fail(options...).run(ctx)
 }
@@ -2822,6 +2857,22 @@ func (h SemaphoreSteps) TryAcquire(options ...Option) OptionalStep[*Permit] {
 // Options: [WithPermits] (Default: 1).
 func (h Semaphore) TryAcquire(ctx context.Context, options ...Option) (*Permit, bool, error) {
 	return h.Step().TryAcquire(options...).find(ctx)
+}
+
+var methodSemaphore_Configure = method{path: "/quorate.v1.SemaphoreService/Configure"}
+
+// Configure is [Semaphore.Configure] as a step.
+func (h SemaphoreSteps) Configure(permits int64) *Step[struct{}] {
+	s := newStep(&h.handle, &methodSemaphore_Configure, nil, getNothing)
+	putInt(&s.writer, 2, permits)
+	return s
+}
+
+// Configure changes the number of all permits like Resize, whichever number this handle names.
+//
+// Handles that name this value or an earlier one keep working. Needs feature level 13.
+func (h Semaphore) Configure(ctx context.Context, permits int64) error {
+	return h.Step().Configure(permits).do(ctx)
 }
 
 var methodSemaphore_Resize = method{path: "/quorate.v1.SemaphoreService/Resize"}
@@ -5551,6 +5602,23 @@ func (h Latch) Count(ctx context.Context, options ...Option) (int64, error) {
 	return h.Step().Count(options...).run(ctx)
 }
 
+var methodLatch_Configure = method{path: "/quorate.v1.LatchService/Configure"}
+
+// Configure is [Latch.Configure] as a step.
+func (h LatchSteps) Configure(count int64) *Step[struct{}] {
+	s := newStep(&h.handle, &methodLatch_Configure, nil, getNothing)
+	putInt(&s.writer, 2, count)
+	return s
+}
+
+// Configure changes the first count, which Reset restores. A latch that was counted down or reset keeps its
+// present count until then.
+//
+// Handles that name this value or an earlier one keep working. Needs feature level 13.
+func (h Latch) Configure(ctx context.Context, count int64) error {
+	return h.Step().Configure(count).do(ctx)
+}
+
 var methodLatch_Reset = method{path: "/quorate.v1.LatchService/Reset", options: []parameter{{"WithCount", 2, "int"}}}
 
 // Reset is [Latch.Reset] as a step.
@@ -5618,7 +5686,7 @@ func (h Latch) Position(ctx context.Context) (Position, bool, error) {
 // work in rounds: all begin together, and all have finished before any continues.
 //
 // Parties is their number if this call creates the barrier; without it that is 2. Another handle must give
-// the same number or none.
+// the same number or none. Configure changes it.
 //
 // If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
 // *broken*: all waiting calls raise [ErrBrokenBarrier], and so do later ones until Reset. A cancelled call
@@ -5671,6 +5739,23 @@ func (h BarrierSteps) Enter() *Step[*Round] {
 // [ErrBrokenBarrier]. A cancelled call leaves no party behind, which may take up to a second.
 func (h Barrier) Enter(ctx context.Context) (*Round, error) {
 	return h.Step().Enter().run(ctx)
+}
+
+var methodBarrier_Configure = method{path: "/quorate.v1.BarrierService/Configure"}
+
+// Configure is [Barrier.Configure] as a step.
+func (h BarrierSteps) Configure(parties int64) *Step[struct{}] {
+	s := newStep(&h.handle, &methodBarrier_Configure, nil, getNothing)
+	putInt(&s.writer, 2, parties)
+	return s
+}
+
+// Configure changes the number of parties for all clients. If that many or more wait, they all pass. A round
+// that has begun keeps its parties.
+//
+// Handles that name this value or an earlier one keep working. Needs feature level 13.
+func (h Barrier) Configure(ctx context.Context, parties int64) error {
+	return h.Step().Configure(parties).do(ctx)
 }
 
 var methodBarrier_Abort = method{path: "/quorate.v1.BarrierService/Abort"}

@@ -849,6 +849,10 @@ type TaskInfo[V any] struct {
 
 	// Why the task is dead; empty if it is not.
 	Reason string
+
+	// The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
+	// ended without one, in a transaction's result, and below feature level 13.
+	Error string
 }
 
 func getTaskInfo[V any](m field, it *TaskInfo[V]) {
@@ -868,6 +872,8 @@ func getTaskInfo[V any](m field, it *TaskInfo[V]) {
 			getInt(f, &it.Session)
 		case 7:
 			getStr(f, &it.Reason)
+		case 8:
+			getStr(f, &it.Error)
 		}
 	}
 }

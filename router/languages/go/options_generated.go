@@ -69,6 +69,11 @@ func WithEntries(it int64) Option {
 	return Option{"WithEntries", it}
 }
 
+// WithError is an option of the calls that list it, which say what it does.
+func WithError(it string) Option {
+	return Option{"WithError", it}
+}
+
 // WithFrom is an option of the calls that list it, which say what it does.
 func WithFrom(it int64) Option {
 	return Option{"WithFrom", it}

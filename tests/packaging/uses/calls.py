@@ -204,6 +204,7 @@ async def sets(s: quorate.Set, ordered: quorate.SortedSet, names: set[str]) -> N
 
 
 async def queues(queue: quorate.Queue[User]) -> None:
+    await queue.configure(capacity=None)
     await queue.offer(ANN)
     await queue.offer_many([ANN])
     assert_type(await queue.take(), User)
@@ -250,6 +251,7 @@ async def work_queues(jobs: quorate.WorkQueue[User]) -> None:
     assert_type(await jobs.get(number), quorate.TaskInfo[User] | None)
     print([one.value.age async for one in jobs.tasks()], [one.reason async for one in jobs.dead_letters()])
     await jobs.set_limits(rate=9)
+    await jobs.configure(attempts=5)
     print((await jobs.limits()).rate, await jobs.retry(number), await jobs.remove(number))
     print((await jobs.stats()).ready, await jobs.size(), await jobs.clear())
 
@@ -305,6 +307,7 @@ async def locks(
     assert_type(await writing.check(), bool)
     await writing.downgrade()
     await permits.resize(2)
+    await permits.configure(permits=2)
     print(await permits.acquire(2), await permits.try_acquire(), await permits.available())
     print(await permits.counts(), [holder async for holder in permits.holders()])
 
@@ -314,6 +317,8 @@ async def waiting(latch: quorate.Latch, barrier: quorate.Barrier) -> None:
     print(await barrier.waiting(), await barrier.broken())
     entered: quorate.Round = await barrier.enter()
     await entered.leave()
+    await barrier.configure(parties=3)
+    await latch.configure(count=3)
     await barrier.abort()
     await barrier.reset()
     await latch.wait()

@@ -497,6 +497,8 @@ async def called(kind: str, name: str, *, as_step: bool) -> tuple[Any, dict[byte
     arguments, options = ARGUMENTS.get(kind, {}).get(name, waits.get(name, ())), {}
     if name == "wait_for_change":
         arguments = ({"a": 0},)
+    elif name == "configure":
+        options = {owner.SETTING: 7}
     elif arguments is None:
         key = () if kind == "Value" else ("a",)
         entry = await owner.entry(*key)

@@ -341,3 +341,48 @@ async def test_a_task_promises_no_time_beyond_its_limit(pair: Pair, monkeypatch:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(submit_late)
         assert (await pair.queue.take(limit=5)).remaining() == 4.5
+
+
+async def test_pauses_double_up_to_the_longest(pair: Pair) -> None:
+    await pair.queue.submit("bad")
+    for pause in (2, 4, 8, 10, 10):
+        with pytest.raises(KeyError):
+            async with await pair.queue.take(retry_in=2, retry_max=10):
+                raise KeyError
+        pair.pass_time(pause - 1)
+        assert (await pair.queue.stats()).delayed == 1
+        pair.pass_time(1)
+        assert (await pair.queue.stats()).ready == 1
+    for first in (None, 0, 11):
+        with pytest.raises(ValueError, match="pauses cannot grow"):
+            pair.queue.work(retry_in=first, retry_max=10)
+
+
+async def test_a_dead_letter_keeps_its_last_error_until_it_is_retried(pair: Pair) -> None:
+    first, *_ = await pair.queue.submit_many(range(103))
+    with pytest.raises(ExceptionGroup):
+        async with await pair.queue.take(retry_in=None):
+            raise ExceptionGroup("of a task group", [KeyError("ann")])
+    texts = ["€" * 200, "", *map(str, range(100))]
+    for text in texts:
+        await (await pair.queue.take()).fail(None, error=text)
+    found = [task.error async for task in pair.other.dead_letters()]
+    assert found == ["KeyError: 'ann'", "€" * 166, *texts[1:]]
+    assert (await pair.other.get(first)).error == found[0]
+    await pair.queue.retry(first)
+    assert (await pair.other.get(first)).error == ""
+
+
+async def test_a_task_that_is_cancelled_again_and_again_is_warned_of(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(LocalPort, "_warn", lambda _, text: warnings.append(text))
+    await pair.queue.submit("hangs")
+    for expected in (0, 0, 1, 1):
+        with trio.CancelScope() as timeout:
+            async with await pair.queue.take():
+                timeout.cancel()
+                await trio.sleep_forever()
+        assert len(warnings) == expected
+    assert "put the timeout inside" in warnings[0]

@@ -93,6 +93,19 @@ async def wait(barrier: Barrier) -> Answer:
     return answer_with(name=barrier.name, number=number)
 
 
+@commands.change
+async def configure(barrier: Barrier, /, *, parties: Positive) -> Answer:
+    """Change the number of parties. Programs that name an earlier value keep working.
+
+    Parameters
+    ----------
+    parties
+        Number of parties.
+    """
+    await barrier.configure(parties=parties)
+    return Answer({"name": barrier.name, "parties": parties})
+
+
 @commands.query
 async def show(barrier: Barrier) -> Answer | None:
     """Print the number of parties and of those that wait, and whether the barrier is broken.

@@ -50,6 +50,19 @@ async def wait(latch: Latch) -> Answer:
     return Answer({"name": latch.name, "count": 0})
 
 
+@commands.change
+async def configure(latch: Latch, /, *, count: Positive) -> Answer:
+    """Change the initial count. Programs that name an earlier value keep working.
+
+    Parameters
+    ----------
+    count
+        The count that reset restores.
+    """
+    await latch.configure(count=count)
+    return Answer({"name": latch.name, "count": count})
+
+
 @commands.query
 async def show(latch: Latch) -> Answer:
     """Print the count."""

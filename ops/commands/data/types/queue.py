@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.ops.cli.arguments import ABSENT, Positive, ValueArgument
+from quorate.ops.cli.arguments import ABSENT, Positive, ValueArgument, Whole
 from quorate.ops.cli.exits import CONDITION, Failure, one_line
 from quorate.ops.cli.output import Answer, Rows, answer_with, first
 from quorate.ops.commands.data.following import declare_watch
@@ -78,6 +78,19 @@ async def take(queue: Queue) -> Answer | None:
     Without --timeout, it waits indefinitely. Exit code 4: the timeout expired.
     """
     return _element(queue, await queue.take())
+
+
+@commands.change
+async def configure(queue: Queue, /, *, capacity: Whole) -> Answer:
+    """Change the capacity. Programs that name an earlier value keep working.
+
+    Parameters
+    ----------
+    capacity
+        Maximum number of elements; 0: no limit.
+    """
+    await queue.configure(capacity=capacity)
+    return Answer({"name": queue.name, "capacity": capacity or None})
 
 
 @commands.query

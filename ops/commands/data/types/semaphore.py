@@ -76,6 +76,19 @@ def run(
     )
 
 
+@commands.change
+async def configure(semaphore: Semaphore, /, *, permits: Positive) -> Answer:
+    """Change the number of permits. Programs that name an earlier value keep working.
+
+    Parameters
+    ----------
+    permits
+        Total permits.
+    """
+    await semaphore.configure(permits=permits)
+    return Answer({"name": semaphore.name, "permits": permits})
+
+
 @commands.query
 async def show(semaphore: Semaphore) -> Answer:
     """Print the number of permits, of free ones, and of waiting calls."""

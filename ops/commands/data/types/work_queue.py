@@ -29,7 +29,8 @@ attempt does not count.
 ## work-queue items
 
 The columns are `id`, `state`, `priority`, `attempts` and `value`. `--dead` adds `reason`: either all attempts
-failed, or too many workers were lost while they held the task.
+failed, or too many workers were lost while they held the task. With `--errors`, the last column is the
+`error` of a dead letter's last attempt.
 
 ## work-queue set-limits
 
@@ -54,10 +55,11 @@ from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.output import Answer, Rows, answer_with, first
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.typed import Commands, Option, declare_size
+from quorate.ops.commands.data.typed import Commands, Option, declare_size, usage_errors
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
+from quorate.primitives.types.work_queue.handle_failures import pauses
 from quorate.router.client.client import Client
 
 _ATTEMPTS: Final = Option(
@@ -110,6 +112,7 @@ def run(
     /,
     *command: CommandLine,
     retry_in: Seconds = 1.0,
+    retry_max: Seconds | None = None,
     session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S,
     common: Naming = NAMING,
@@ -133,16 +136,20 @@ def run(
     ----------
     retry_in
         Time until the task is tried again if COMMAND fails.
+    retry_max
+        Double that time with each attempt, up to this one.
     session_timeout
         If this host fails, another worker gets the task after this long.
     grace
         Time from TERM to KILL if the task is lost.
     """
+    with usage_errors():
+        pauses(retry_in, retry_max)
     job = Job()
 
     @asynccontextmanager
     async def hold(client: Client) -> AsyncIterator[int | None]:
-        async with await client.work_queue(name).take(retry_in=retry_in) as task:
+        async with await client.work_queue(name).take(retry_in=retry_in, retry_max=retry_max) as task:
             job.environment = _environment(task)
             yield task.token
             if job.code and job.is_stopped:
@@ -150,7 +157,7 @@ def run(
             elif job.is_killed:  # Perhaps for lack of memory, by the task's own fault. So it is counted.
                 task.abandon()
             elif job.code:
-                await task.fail(retry_in)
+                await task.fail((task._retry_ms or 0) / 1000, error=f"exit code {job.code}")
 
     return run_holding(
         "task of", name, command, hold, common, session_timeout=session_timeout, grace=grace, job=job
@@ -165,6 +172,19 @@ def _environment(task: Task) -> dict[str, str]:
     return {"QUORATE_TASK": text, "QUORATE_TASK_ID": str(task.id), "QUORATE_ATTEMPT": str(task.attempt)}
 
 
+@commands.change
+async def configure(queue: WorkQueue, /, *, attempts: Whole) -> Answer:
+    """Change how often a task may fail. Programs that name an earlier value keep working.
+
+    Parameters
+    ----------
+    attempts
+        Maximum attempts per task; 0: no limit.
+    """
+    await queue.configure(attempts=attempts)
+    return Answer({"name": queue.name, "attempts": attempts or None})
+
+
 @commands.query
 async def stats(queue: WorkQueue) -> Answer:
     """Print the numbers of tasks by state, and of waiting workers."""
@@ -172,17 +192,24 @@ async def stats(queue: WorkQueue) -> Answer:
 
 
 @commands.query
-async def items(queue: WorkQueue, /, *, dead: Flag = False, limit: Positive | None = None) -> Rows:
+async def items(
+    queue: WorkQueue, /, *, dead: Flag = False, errors: Flag = False, limit: Positive | None = None
+) -> Rows:
     """List the tasks by id, with their states.
 
     Parameters
     ----------
     dead
         Only dead letters: tasks that are no longer retried, with the reason.
+    errors
+        Also show the last error of each dead letter.
     """
     found = queue.dead_letters() if dead else queue.tasks()
-    rows = ({name: getattr(task, name) for name in _DEAD_COLUMNS} async for task in first(found, limit))
-    return Rows(_DEAD_COLUMNS if dead else _COLUMNS, rows)
+    more = ("error",) if errors else ()
+    rows = (
+        {name: getattr(task, name) for name in _DEAD_COLUMNS + more} async for task in first(found, limit)
+    )
+    return Rows((_DEAD_COLUMNS if dead else _COLUMNS) + more, rows)
 
 
 @commands.change

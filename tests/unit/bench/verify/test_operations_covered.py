@@ -35,6 +35,10 @@ EXEMPT: Final = {
     "etcd READ": "only the port for etcd sends it; Etcd.transact always sends a command",
     "etcd READ_LARGE": "only the port for etcd sends it, like READ",
     "etcd HOLD": "it changes no result; it only keeps a slow read from failing, which any call may do",
+    **{
+        f"{name} CONFIGURE": "histories do not record the settings of a primitive"
+        for name in ("barrier", "latch", "queue", "semaphore", "work_queue")
+    },
 }
 """Operations that no public Python call sends, or that no history can show."""
 _RECORDED_AS: Final[ContextVar[str | None]] = ContextVar("recorded_as", default=None)

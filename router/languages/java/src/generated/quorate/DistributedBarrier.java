@@ -13,7 +13,7 @@ import java.util.concurrent.CompletableFuture;
  * and all have finished before any continues.
  *
  * <p><code>parties</code> is their number if this call creates the barrier; without it that is 2.
- * Another handle must give the same number or none.
+ * Another handle must give the same number or none. <code>configure</code> changes it.
  *
  * <p>If the session of a client ends while it waits, the others would wait in vain. So the barrier is
  * then *broken*: all waiting calls raise BrokenBarrierException, and so do later ones until
@@ -49,6 +49,18 @@ public final class DistributedBarrier {
      */
     public Round enter(Option... options) {
         return step().enter(options).call();
+    }
+
+    /**
+     * Changes the number of parties for all clients. If that many or more wait, they all pass. A round
+     * that has begun keeps its parties.
+     *
+     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void configure(long parties, Option... options) {
+        step().configure(parties, options).call();
     }
 
     /**
@@ -165,6 +177,18 @@ public final class DistributedBarrier {
          */
         public CompletableFuture<Round> enter(Option... options) {
             return step().enter(options).start();
+        }
+
+        /**
+         * Changes the number of parties for all clients. If that many or more wait, they all pass. A round
+         * that has begun keeps its parties.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> configure(long parties, Option... options) {
+            return step().configure(parties, options).start();
         }
 
         /**
@@ -286,6 +310,20 @@ public final class DistributedBarrier {
             return new Request(target, "/quorate.v1.BarrierService/Enter", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofRound()));
+        }
+
+        /**
+         * Changes the number of parties for all clients. If that many or more wait, they all pass. A round
+         * that has begun keeps its parties.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> configure(long parties, Option... options) {
+            return new Request(target, "/quorate.v1.BarrierService/Configure", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, parties, "parties")
+                .step(in -> null);
         }
 
         /**

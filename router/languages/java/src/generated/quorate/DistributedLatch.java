@@ -51,6 +51,18 @@ public final class DistributedLatch {
     }
 
     /**
+     * Changes the first count, which <code>reset</code> restores. A latch that was counted down or reset
+     * keeps its present count until then.
+     *
+     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void configure(long count, Option... options) {
+        step().configure(count, options).call();
+    }
+
+    /**
      * Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
      *
      * @param options <code>count</code> (Long), <code>timeout</code>
@@ -134,6 +146,18 @@ public final class DistributedLatch {
          */
         public CompletableFuture<Long> count(Option... options) {
             return step().count(options).start();
+        }
+
+        /**
+         * Changes the first count, which <code>reset</code> restores. A latch that was counted down or reset
+         * keeps its present count until then.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> configure(long count, Option... options) {
+            return step().configure(count, options).start();
         }
 
         /**
@@ -230,6 +254,20 @@ public final class DistributedLatch {
                 .option(2, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Changes the first count, which <code>reset</code> restores. A latch that was counted down or reset
+         * keeps its present count until then.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> configure(long count, Option... options) {
+            return new Request(target, "/quorate.v1.LatchService/Configure", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, count, "count")
+                .step(in -> null);
         }
 
         /**

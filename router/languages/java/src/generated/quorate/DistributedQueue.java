@@ -12,7 +12,7 @@ import java.util.concurrent.CompletableFuture;
  * given when the queue is created. Offering to a full queue fails with
  * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
  * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
- * of a taker.
+ * of a taker. <code>configure</code> changes it.
  *
  * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
  * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
@@ -34,6 +34,17 @@ public final class DistributedQueue<V> {
     DistributedQueue(Request.Target target, Codec<V> v) {
         this.v = v;
         this.target = target;
+    }
+
+    /**
+     * Changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+     *
+     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void configure(long capacity, Option... options) {
+        step().configure(capacity, options).call();
     }
 
     /**
@@ -183,6 +194,17 @@ public final class DistributedQueue<V> {
         private Async() {}
 
         /**
+         * Changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> configure(long capacity, Option... options) {
+            return step().configure(capacity, options).start();
+        }
+
+        /**
          * Appends an element and returns the revision of the change. Throws <code>QueueFullException</code>
          * at capacity.
          *
@@ -299,6 +321,19 @@ public final class DistributedQueue<V> {
      */
     public final class Steps {
         private Steps() {}
+
+        /**
+         * Changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> configure(long capacity, Option... options) {
+            return new Request(target, "/quorate.v1.QueueService/Configure", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, capacity, "capacity")
+                .step(in -> null);
+        }
 
         /**
          * Appends an element and returns the revision of the change. Throws <code>QueueFullException</code>

@@ -45,6 +45,17 @@ public final class DistributedSemaphore {
     }
 
     /**
+     * Changes the number of all permits like <code>resize</code>, whichever number this handle names.
+     *
+     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void configure(long permits, Option... options) {
+        step().configure(permits, options).call();
+    }
+
+    /**
      * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
      * waits for more than there are now fails with TooFewPermitsException when its turn comes.
      *
@@ -153,6 +164,17 @@ public final class DistributedSemaphore {
         }
 
         /**
+         * Changes the number of all permits like <code>resize</code>, whichever number this handle names.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> configure(long permits, Option... options) {
+            return step().configure(permits, options).start();
+        }
+
+        /**
          * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
          * waits for more than there are now fails with TooFewPermitsException when its turn comes.
          *
@@ -254,6 +276,19 @@ public final class DistributedSemaphore {
                 .option(2, Codec.INT, "permits")
                 .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofPermit())));
+        }
+
+        /**
+         * Changes the number of all permits like <code>resize</code>, whichever number this handle names.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> configure(long permits, Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Configure", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, permits, "permits")
+                .step(in -> null);
         }
 
         /**

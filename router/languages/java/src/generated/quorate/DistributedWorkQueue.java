@@ -25,7 +25,7 @@ import java.util.function.Consumer;
  * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
  * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
  * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
- * write creates the queue, even if it is a worker's.
+ * write creates the queue, even if it is a worker's. <code>configure</code> changes it.
  *
  * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
  * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
@@ -117,6 +117,18 @@ public final class DistributedWorkQueue<V> {
      */
     public List<Boolean> completeMany(Collection<? extends Held> tasks, Option... options) {
         return step().completeMany(tasks, options).call();
+    }
+
+    /**
+     * Changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each task
+     * from its next failure on. Dead letters stay until you <code>retry</code> them.
+     *
+     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void configure(long attempts, Option... options) {
+        step().configure(attempts, options).call();
     }
 
     /**
@@ -406,6 +418,18 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
+         * Changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each task
+         * from its next failure on. Dead letters stay until you <code>retry</code> them.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> configure(long attempts, Option... options) {
+            return step().configure(attempts, options).start();
+        }
+
+        /**
          * Limits what all workers together get from now on, and replaces the previous limits. nothing: no
          * limit.
          *
@@ -637,6 +661,20 @@ public final class DistributedWorkQueue<V> {
             return new Request(target, "/quorate.v1.WorkQueueService/CompleteMany", Request.Mode.WRITE, options)
                 .ends(tasks).split(2, Codec.HELD, tasks)
                 .step(in -> in.list(1, Codec.BOOL));
+        }
+
+        /**
+         * Changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each task
+         * from its next failure on. Dead letters stay until you <code>retry</code> them.
+         *
+         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> configure(long attempts, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Configure", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, attempts, "attempts")
+                .step(in -> null);
         }
 
         /**

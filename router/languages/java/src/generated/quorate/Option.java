@@ -121,6 +121,13 @@ public final class Option {
     }
 
     /**
+     * The argument <code>error</code>, which each method that has it describes.
+     */
+    public static Option error(String error) {
+        return new Option("error", error);
+    }
+
+    /**
      * The argument <code>exists</code>, which each method that has it describes.
      */
     public static Option exists(boolean exists) {

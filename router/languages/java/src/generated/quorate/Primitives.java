@@ -316,7 +316,7 @@ public class Primitives {
      * given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
      * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
-     * of a taker.
+     * of a taker. <code>configure</code> changes it.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
      * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
@@ -352,7 +352,7 @@ public class Primitives {
      * given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
      * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
-     * of a taker.
+     * of a taker. <code>configure</code> changes it.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
      * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
@@ -500,7 +500,7 @@ public class Primitives {
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
      * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
      * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
-     * write creates the queue, even if it is a worker's.
+     * write creates the queue, even if it is a worker's. <code>configure</code> changes it.
      *
      * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
      * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
@@ -541,7 +541,7 @@ public class Primitives {
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
      * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
      * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
-     * write creates the queue, even if it is a worker's.
+     * write creates the queue, even if it is a worker's. <code>configure</code> changes it.
      *
      * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
      * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
@@ -876,7 +876,7 @@ public class Primitives {
      * and all have finished before any continues.
      *
      * <p><code>parties</code> is their number if this call creates the barrier; without it that is 2.
-     * Another handle must give the same number or none.
+     * Another handle must give the same number or none. <code>configure</code> changes it.
      *
      * <p>If the session of a client ends while it waits, the others would wait in vain. So the barrier is
      * then *broken*: all waiting calls raise BrokenBarrierException, and so do later ones until

@@ -74,7 +74,9 @@ public final class Task<V> extends Held {
      * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
      * it any more.
      *
-     * @param options <code>retryIn</code> (Duration), <code>timeout</code>
+     * <p>From feature level 13 on, a dead letter keeps the first 500 bytes of <code>error</code>.
+     *
+     * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
      */
     public boolean fail(Option... options) {
         return step().fail(options).call();
@@ -130,7 +132,9 @@ public final class Task<V> extends Held {
          * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
          * it any more.
          *
-         * @param options <code>retryIn</code> (Duration), <code>timeout</code>
+         * <p>From feature level 13 on, a dead letter keeps the first 500 bytes of <code>error</code>.
+         *
+         * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */
         public CompletableFuture<Boolean> fail(Option... options) {
             return step().fail(options).start();
@@ -190,11 +194,14 @@ public final class Task<V> extends Held {
          * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
          * it any more.
          *
-         * @param options <code>retryIn</code> (Duration), <code>timeout</code>
+         * <p>From feature level 13 on, a dead letter keeps the first 500 bytes of <code>error</code>.
+         *
+         * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */
         public Step<Boolean> fail(Option... options) {
             return new Request(target, "/quorate.v1.TaskService/Fail", Request.Mode.WRITE, options)
                 .option(2, Codec.SECONDS, "retryIn")
+                .option(3, Codec.STR, "error")
                 .ends(List.of(Task.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

@@ -15,6 +15,9 @@ package quorate;
  * task.
  *
  * @param reason Why the task is dead; empty if it is not.
+ *
+ * @param error The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty
+ * if that attempt ended without one, in a transaction's result, and below feature level 13.
  */
 public record TaskInfo<V>(
     long id,
@@ -23,6 +26,13 @@ public record TaskInfo<V>(
     long attempts,
     String state,
     long session,
-    String reason
+    String reason,
+    String error
 ) {
+    /**
+     * Makes one without <code>error</code>.
+     */
+    public TaskInfo(long id, V value, long priority, long attempts, String state, long session, String reason) {
+        this(id, value, priority, attempts, state, session, reason, "");
+    }
 }

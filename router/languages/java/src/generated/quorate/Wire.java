@@ -386,7 +386,8 @@ final class Wire {
                 .put(4, Codec.INT, it.attempts())
                 .put(5, Codec.STR, it.state())
                 .put(6, Codec.INT, it.session())
-                .put(7, Codec.STR, it.reason()),
+                .put(7, Codec.STR, it.reason())
+                .put(8, Codec.STR, it.error()),
             in -> new TaskInfo<V>(
                 in.one(1, Codec.INT),
                 in.one(2, v),
@@ -394,7 +395,8 @@ final class Wire {
                 in.one(4, Codec.INT),
                 in.one(5, Codec.STR),
                 in.one(6, Codec.INT),
-                in.one(7, Codec.STR)));
+                in.one(7, Codec.STR),
+                in.one(8, Codec.STR)));
     }
 
     static Codec<WorkStats> ofWorkStats() {

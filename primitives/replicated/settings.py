@@ -1,0 +1,60 @@
+"""The number that ``configure`` changes, such as a queue's capacity.
+
+The catalog keeps the configuration that a primitive was created with, because older clients compare it with
+their own. Later values are in one row of the primitive, 8 bytes each, with the current one last. A client
+whose handle names another value than the first asks for that row, and accepts each value in it.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.primitives.levels import LEVEL_OF_SETTINGS
+from quorate.primitives.replicated.arguments import BAD_ARGS
+from quorate.primitives.replicated.machine import OK, Context, Result, View
+from quorate.primitives.wire.operations import Number, Operation, Space
+from quorate.primitives.wire.records import U64
+
+VALUES_MAX: Final = 16
+"""The values that the row keeps."""
+_KEY: Final = b"settings"
+"""In table 0, where these types have only one other row."""
+
+
+def describe(number: Number, doc: str) -> Operation:
+    """Describes the command that changes a type's setting."""
+    return Operation("CONFIGURE", number, space=Space.NEEDED, level=LEVEL_OF_SETTINGS, doc=doc)
+
+
+def row_of(view: View) -> bytes:
+    """Returns the row; it is empty if the setting was never changed."""
+    return view.view(0).get(_KEY) or b""
+
+
+def values_in(row: bytes) -> list[bytes]:
+    """Splits the row into configurations."""
+    return [row[at : at + U64.size] for at in range(0, len(row), U64.size)]
+
+
+def current(view: View, default: int) -> int:
+    """Returns the setting, or ``default`` if the primitive has none."""
+    row = view.view(0).get(_KEY)
+    if row is not None:
+        return int.from_bytes(row[-U64.size :], "big") or default
+    config = view.config
+    return int(U64.unpack(config)[0]) if len(config) == U64.size else default
+
+
+def store(ctx: Context, number: int) -> None:
+    """Makes a number the current setting; 0: there is none."""
+    new = U64.pack(number)
+    earlier = [value for value in values_in(row_of(ctx)) if value != new]
+    ctx.table(0).put(_KEY, b"".join(earlier[1 - VALUES_MAX :]) + new)
+
+
+def configure(ctx: Context, operation: Operation, args: list[Any], body: bytes) -> Result:
+    """Checks and executes a command from :func:`describe`."""
+    if not operation.permits(args, body):
+        return BAD_ARGS
+    store(ctx, args[0])
+    return OK

@@ -1,0 +1,98 @@
+"""Attempts that do not succeed: the pauses after them, their errors, and a warning about cancelled ones."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from traceback import format_exception_only
+from typing import Final, NamedTuple
+from weakref import WeakKeyDictionary
+
+from quorate.primitives.handles.handle import ClientPort, ReadLevel
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.levels import LEVEL_OF_ERRORS
+from quorate.primitives.types.work_queue.machine import ERROR_BYTES_MAX, INFO, MANY_MAX, QueryOp
+from quorate.primitives.types.work_queue.machine_tasks import TASK, TaskState
+from quorate.primitives.wire.durations import to_ms
+from quorate.primitives.wire.pages import decode_series
+from quorate.primitives.wire.together import shown_name
+
+_WARNED_AT: Final = frozenset(3 * 10**power for power in range(9))
+"""The numbers of a task's cancelled blocks at which a client warns. A shutdown cancels only one."""
+_COUNTED_MAX: Final = 4096
+_cancelled: Final[WeakKeyDictionary[ClientPort, OrderedDict[Hashable, int]]] = WeakKeyDictionary()
+"""These numbers for each client's last tasks. A worker may open a new handle for each task."""
+
+
+class Pauses(NamedTuple):
+    """The pauses between the attempts of a task."""
+
+    first_ms: int | None
+    """None: there is no second attempt."""
+    longest_ms: int
+    """0: the pause does not grow."""
+
+    def after(self, taken: bytes) -> int | None:
+        """The pause after the attempt that this answer grants."""
+        if not self.longest_ms or self.first_ms is None:
+            return self.first_ms
+        attempt: int = TASK.unpack_from(taken)[2]
+        return min(self.first_ms << min(attempt - 1, self.longest_ms.bit_length()), self.longest_ms)
+
+
+def pauses(retry_in: float | None, retry_max: float | None) -> Pauses:
+    """Checks a worker's arguments."""
+    first_ms = None if retry_in is None else to_ms(retry_in, "retry_in")
+    if retry_max is None:
+        return Pauses(first_ms, 0)
+    longest_ms = to_ms(retry_max, "retry_max")
+    if not first_ms or longest_ms < first_ms:
+        raise ValueError(
+            f"pauses cannot grow from retry_in={retry_in} to retry_max={retry_max}: choose a retry_in above 0"
+            " and up to retry_max"
+        )
+    return Pauses(first_ms, longest_ms)
+
+
+def text_of(error: BaseException) -> str:
+    """The type and message of an error, or of the first one in a group."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return "".join(format_exception_only(error)).strip()
+
+
+def encode_error(text: str) -> bytes:
+    """Encodes as many whole characters as a dead letter keeps."""
+    if not isinstance(text, str):
+        raise TypeError(f"error is a str, not {type(text).__name__}: pass repr(error)")
+    return text.encode(errors="replace")[:ERROR_BYTES_MAX].decode(errors="ignore").encode()
+
+
+async def errors_of(
+    port: ClientPort, ref: Reference, read: ReadLevel, rows: list[tuple[bytes, bytes]]
+) -> dict[int, str]:
+    """Reads the errors of the dead letters among the rows of a listing, by id."""
+    dead = [int.from_bytes(id, "big") for id, row in rows if INFO.unpack_from(row)[3] == TaskState.DEAD]
+    errors: dict[int, str] = {}
+    if dead and port.gathering.step is None and port._has_level(LEVEL_OF_ERRORS):
+        for start in range(0, len(dead), MANY_MAX):
+            ids = dead[start : start + MANY_MAX]
+            answer = await port.query(ref, QueryOp.ERRORS, ids, read=read)
+            if answer is not None:
+                texts = [(text or b"").decode(errors="replace") for text in decode_series(answer.result)]
+                errors.update(zip(ids, texts, strict=True))
+    return errors
+
+
+def note_cancelled(port: ClientPort, ref: Reference, id: int) -> None:
+    """Counts a cancelled block of a task, and warns if that keeps happening."""
+    counts, task = _cancelled.setdefault(port, OrderedDict()), (ref.primitive, id)
+    times = counts[task] = counts.pop(task, 0) + 1
+    if len(counts) > _COUNTED_MAX:
+        counts.popitem(last=False)
+    if times in _WARNED_AT:
+        port._warn(
+            f"task {id} of {shown_name(ref.name)} was cancelled {times} times. That uses up no attempt, so it"
+            " returns at once and may block the queue. If a timeout cancels it, put the timeout inside the"
+            " task's block"
+        )
