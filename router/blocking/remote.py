@@ -131,8 +131,7 @@ class Remote:
         method = getattr(self._find(), name)
         if self._path is None or self._is_submitting:
             return self._call(timeout, name, *arguments, **options)
-        handle = self._path(_InCallingThread(self._thread, self._sessions.namespace, method, timeout))
-        step = getattr(handle, name)(*arguments, **options)
+        step = method.__func__(_InCallingThread(self._thread, method, timeout), *arguments, **options)
         try:
             step.send(None)
         except StopIteration as stop:
@@ -189,22 +188,21 @@ class Remote:
         return repr(self._inner)
 
 
-class _InCallingThread(Opening):
-    """Stands for the async client while a method runs in the calling thread, which waits for each of the
-    method's calls to the cluster."""
+class _InCallingThread:
+    """Stands for an async handle while its method ``what`` runs in the calling thread. The async methods that
+    it calls run in the client's thread, since they may change the handle's leases."""
 
-    def __init__(
-        self, thread: ClientThread, namespace: str, what: Callable[..., Any], timeout: float | None
-    ) -> None:
-        super().__init__(thread, namespace)
+    def __init__(self, thread: ClientThread, what: Any, timeout: float | None) -> None:
+        self._thread: Final = thread
         self._what: Final = what
+        self._port: Final = self
         self.gathering: Final = Gathering()  # The client's own belongs to the client's thread.
         self._timeout: Final = check_timeout(timeout)
         self._began: Final = steady_seconds()
 
     def __getattr__(self, name: str) -> Any:
-        method = getattr(self._thread.client, name)
-        if name in ("clock_seconds", "lease", "watch"):  # They do not wait.
+        method = getattr(self._what.__self__, name)
+        if not iscoroutinefunction(method):
             return method
 
         async def wait(*arguments: Any, **options: Any) -> Any:

@@ -145,6 +145,15 @@ def test_errors_keep_class_text_and_a_short_traceback(client: Client) -> None:
         client.map("a map").put("key", object())
 
 
+def test_a_computed_entry_holds_its_lease_until_the_handle_removes_it(client: Client) -> None:
+    entries = client.map("computed for a session")
+    assert [entries.compute("k", lambda n: n + 1, 0, session=True) for _ in range(2)] == [1, 2]
+    assert entries.entry("k").session is not None
+    assert len(entries._inner._bound) == 1
+    assert entries.remove("k")
+    assert not entries._inner._bound
+
+
 def test_functions_and_iterables_run_in_the_calling_thread(client: Client) -> None:
     numbers, seen = client.map("computed"), client.queue("seen")
 
