@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from copy import copy
 from typing import Any, Final, NamedTuple
 
 from quorate.bench.verify.checker.calls import Call
@@ -64,6 +65,7 @@ def by_key(call: Call, values: Any) -> dict[str, Any]:
 
 MAP_OPERATIONS: Final = {
     "add_once": Shape(2, 2),
+    "keeping": Shape(2, 4),
     "set_ttl": Shape(2, 2),
     "ttl": Shape(1, 1, True),
     "put_many": Shape(1, 1),
@@ -96,6 +98,13 @@ def execute_on_map(held: dict[str, _Entry], call: Call) -> Any:
             if found and found.expires:
                 return ANY if type(call.result) in (int, float) and call.result > 0 else REFUSED
             return found and "never"
+        case "keeping", [op, *args]:
+            before = {one: entry.expires for one, entry in held.items()}
+            write = copy(call)
+            write.op, write.args = op, args
+            result = execute_on_map(held, write)
+            held.update({one: entry._replace(expires=before.get(one, True)) for one, entry in held.items()})
+            return result
         case "set_ttl", [_, ttl]:
             if found:
                 held[key] = found._replace(expires=ttl is not None)

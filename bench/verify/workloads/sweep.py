@@ -50,6 +50,10 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
         ("set_ttl", key, TTL_SECONDS if few else None),
         ("ttl", key),
     ]
+    writes = [
+        one for one in of_map if one[0] in ("put", "put_many", "compare_and_set", "increment", "add_once")
+    ]
+    keeping = [*[("keeping", *one) for one in writes], ("put", key, few), ("get", key), ("ttl", key)]
     of_set = [*whole, ("add", key), ("add", "c"), ("contains", key), ("retain_all", keys)]
     return [
         ("map", of_map),
@@ -103,6 +107,8 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
         ("value", [("set", n), ("set", -n), ("unset",), ("listed",)]),
         ("sorted_map", [*whole, ("put", key, n), ("put", "c", n), ("listed",)]),
         ("sorted_set", [*whole, ("add", key), ("add", "c"), ("listed",)]),
+        ("map", keeping),
+        ("sorted_map", keeping),
     ]
 
 
@@ -124,7 +130,7 @@ class SweepWorkload(ScriptedWorkload):
         # A recording client's own handles leave out most of these calls.
         handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
         for op, *args in runtime.random.sample(script, len(script)):
-            method = partial(_listed, handle) if op == "listed" else getattr(handle, op)
+            method = partial(_INDIRECT[op], handle) if op in _INDIRECT else getattr(handle, op)
             call = partial(result_of, method, args)
             shown = "get" if (type_name, op) == ("value", "listed") else op
             if isinstance(client, RecordingClient):
@@ -161,3 +167,11 @@ async def result_of(method: Any, args: list[Any]) -> Any:
         return [item async for item in made]
     result = await made
     return "never" if result == math.inf else result
+
+
+async def _keeping(handle: Any, op: str, *args: Any) -> Any:
+    return await getattr(handle, op)(*args, ttl=TTL_SECONDS, keep_lifetime=True)
+
+
+_INDIRECT: Final[dict[str, Any]] = {"listed": _listed, "keeping": _keeping}
+"""Calls that are no methods of a handle."""

@@ -11,7 +11,7 @@ Record the lock of a key as a ``lock``.
 These select the plain model: ``add_once(k, member)``, ``set_ttl(k, seconds)``, ``ttl(k)`` → seconds,
 ``"never"`` or null, ``put_many({k: v, …})``, ``get_many([k, …])``. It checks whether an entry expires, but
 not when. It also knows ``get``, ``contains``, ``put``, ``remove(k)``, ``compare_and_set``, ``increment``,
-``size`` and ``clear``.
+``size`` and ``clear``. ``keeping(operation, …)`` is one of its writes with a ``ttl`` and ``keep_lifetime``.
 """
 
 from __future__ import annotations

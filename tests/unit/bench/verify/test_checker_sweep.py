@@ -45,6 +45,8 @@ LINE = [
         ("map", [ONCE, EXPIRE], ("add_once", "a", 7), OLD, SECOND),
         ("map", [ONCE, PUT], ("add_once", "a", 7), SECOND, OLD),
         ("map", [("add_once", "a", 7, UNKNOWN)] * 2, ("get", "a"), 1, 2),
+        ("map", [PUT, ("keeping", "increment", "a", 2)], ("ttl", "a"), "never", 60),
+        ("map", [("keeping", "increment", "a", 1)], ("ttl", "a"), 60, "never"),
         ("map", [], ("set_ttl", "a", 60), False, True),
         ("map", [PUT, EXPIRE], ("ttl", "a"), 59.5, "never"),
         ("map", [PUT, EXPIRE, PUT], ("ttl", "a"), "never", 59.5),
