@@ -503,3 +503,22 @@ def test_each_file_is_counted_once_though_workers_are_killed_and_interrupted(
     assert counts.get(pipe) == 100
     with start() as program:
         assert program.communicate(timeout=GUARD_S) == (f"{sum(files.values()) + 100} words\n", "")
+
+
+def test_two_releases_of_a_service_share_accounts_and_rate_limits(quorate_url: str) -> None:
+    with (
+        example(quorate_url, "accounts", "serve", "--release", "1") as old,
+        example(quorate_url, "accounts", "serve", "--release", "2") as new,
+    ):
+        assert (old.line(), new.line()) == ("release 1 is registered", "release 2 is registered")
+        with example(quorate_url, "accounts", "deposit", "ann", "1", "2", "3", "4", "5") as caller:
+            assert [caller.line() for _ in range(5)] == [
+                "AccountV1(balance=1)",
+                "AccountV2(balance=3, last_deposit=2)",
+                "AccountV1(balance=6)",
+                "AccountV2(balance=10, last_deposit=4)",
+                "too many deposits",
+            ]
+        old.kill()
+        with example(quorate_url, "accounts", "deposit", "bob", "7") as caller:
+            assert caller.line() == "AccountV2(balance=7, last_deposit=7)"
