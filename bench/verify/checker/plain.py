@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from copy import copy
 from typing import Any, Final, NamedTuple
 
 from quorate.bench.verify.checker.calls import Call
@@ -98,10 +97,9 @@ def execute_on_map(held: dict[str, _Entry], call: Call) -> Any:
             if found and found.expires:
                 return ANY if type(call.result) in (int, float) and call.result > 0 else REFUSED
             return found and "never"
-        case "keeping", [op, *args]:
+        case "keeping", [op, *args] if op != "add_once" or len(args) == 2:
             before = {one: entry.expires for one, entry in held.items()}
-            write = copy(call)
-            write.op, write.args = op, args
+            write = Call(call.process, call.start_us, call.kind, call.name, op, args, line=call.line)
             result = execute_on_map(held, write)
             held.update({one: entry._replace(expires=before.get(one, True)) for one, entry in held.items()})
             return result

@@ -25,6 +25,9 @@ grey
 $ quorate map set-ttl colours sky 1h
 $ quorate map ttl colours grass
 never
+$ quorate map increment colours painters --ttl 1m --keep-lifetime; quorate map ttl colours painters
+2
+never
 $ quorate map pop colours sky
 grey
 $ quorate map remove colours sky; echo "exit code $?"
