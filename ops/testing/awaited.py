@@ -1,6 +1,7 @@
 """Finds the fixtures that an async test awaits, from the source text of the test and of its fixtures.
 
-A call cannot tell whether its caller will await the result. So the plugin has to know that in advance.
+A call cannot tell whether its caller will await the result. So the plugin has to know that in advance. It
+counts only an await that a blocking handle would fail: code that is given a handle may want either kind.
 """
 
 from __future__ import annotations
@@ -10,30 +11,34 @@ import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-_AWAITING: Final = ("create_task", "ensure_future", "gather", "shield", "start_soon", "step", "wait_for")
-"""Functions whose arguments count as awaited."""
+_FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
+_AWAITING: Final = ("create_task", "ensure_future", "gather", "shield", "start_soon", "wait_for")
+"""Functions that await their first argument."""
 
 
 def awaited_fixtures(test: Callable[..., Any], scopes: Sequence[Mapping[str, Any]]) -> set[str]:
-    """Returns the fixtures that the test or one of its fixtures awaits, and those that they are built from.
+    """Returns the fixtures that return ``quorate_client`` or one of its handles to code that awaits it.
     ``scopes`` has the fixtures' functions by name, the nearest first."""
     seen: set[tuple[str, bool]] = set()
+    returning: set[str] = set()
 
-    def visit(function: Callable[..., Any], is_awaited: bool) -> None:
-        awaited = _awaited_names(function)
+    def visit(function: Callable[..., Any], own_name: str, is_awaited: bool) -> None:
+        awaited = _awaited_names(function, is_awaited)
+        if is_awaited and "quorate_client" in awaited:
+            returning.add(own_name)
         for name in inspect.signature(function).parameters:
-            use = name, is_awaited or name in awaited
+            use = name, name in awaited
             if use not in seen:
                 seen.add(use)
                 found = (inspect.unwrap(scope[name]) for scope in scopes if name in scope)
                 if fixture := next(filter(inspect.isfunction, found), None):
-                    visit(fixture, use[1])
+                    visit(fixture, *use)
 
-    visit(test, False)
-    return {name for name, is_awaited in seen if is_awaited}
+    visit(test, "", False)
+    return returning
 
 
-def _awaited_names(function: Callable[..., Any]) -> set[str]:
+def _awaited_names(function: Callable[..., Any], is_result_awaited: bool) -> set[str]:
     try:
         source = inspect.getsource(function)
         tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
@@ -41,6 +46,8 @@ def _awaited_names(function: Callable[..., Any]) -> set[str]:
         return set()
     awaited: list[ast.expr] = []
     assignments: list[tuple[ast.expr, ast.expr]] = []
+    _, *inner = [node for node in ast.walk(tree) if isinstance(node, _FUNCTIONS)] or [tree]
+    own = set(ast.walk(tree)).difference(*map(ast.walk, inner))
     for node in ast.walk(tree):
         match node:
             case ast.Await(value) | ast.AsyncFor(iter=value) | ast.comprehension(iter=value, is_async=1):
@@ -48,20 +55,21 @@ def _awaited_names(function: Callable[..., Any]) -> set[str]:
             case ast.AsyncWith(items):
                 awaited += [item.context_expr for item in items]
             case ast.Call(ast.Name(called) | ast.Attribute(attr=called), given) if called in _AWAITING:
-                awaited += given
+                awaited += given if called == "gather" else given[:1]
+            case ast.Return() | ast.Yield() if is_result_awaited and node in own and node.value:
+                if len(set(_roots(node.value))) == 1:
+                    awaited.append(node.value)
             case ast.Assign([target, *_], value) | ast.For(target, value) | ast.comprehension(target, value):
                 assignments.append((target, value))
             case ast.AnnAssign() if node.value is not None:
                 assignments.append((node.target, node.value))
     names: set[str] = set()
-    passed: set[str] = set()  # Often plain data, so the calls that made them may well be blocking.
     while awaited:
         expression = awaited.pop()
         new = set(_roots(expression)) - names
         names |= new
-        passed.update(_passed(expression))
         awaited += [origin for variable, origin in assignments if new.intersection(_roots(variable))]
-    return names | passed
+    return names
 
 
 def _roots(node: ast.expr) -> Iterator[str]:
@@ -78,11 +86,3 @@ def _roots(node: ast.expr) -> Iterator[str]:
                 yield from _roots(part)
         case ast.Call(called):
             yield from _roots(called)
-
-
-def _passed(node: ast.expr) -> Iterator[str]:
-    """The variables that an expression passes to calls: ``users`` for ``register(users)``."""
-    for call in ast.walk(node):
-        if isinstance(call, ast.Call):
-            given = *call.args, *(keyword.value for keyword in call.keywords)
-            yield from (one.id for one in given if isinstance(one, ast.Name))

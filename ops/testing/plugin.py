@@ -93,10 +93,12 @@ def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, 
 def _plain_client_fixture(request: pytest.FixtureRequest, fixturedef: Any) -> str:
     """The fixture with the client for a plain fixture."""
     from quorate.ops.testing.awaited import awaited_fixtures
+    from quorate.router.client.client import Client
 
     parameter = inspect.signature(fixturedef.func).parameters.get("quorate_client")
-    may_be_async = parameter is not None and "blocking" not in str(parameter.annotation).lower()
-    if may_be_async and _client_fixture(request.node) != "_quorate_blocking_client":
+    if parameter is not None and _client_fixture(request.node) != "_quorate_blocking_client":
+        if parameter.annotation in (Client, "quorate.Client"):
+            return "_quorate_either_client"
         plugins = [plugin for _, plugin in request.config.pluginmanager.list_name_plugin()]
         modules = filter(inspect.ismodule, [request.module, *reversed(plugins)])
         scopes = [vars(one) for one in (*inspect.getmro(request.cls or object), *modules)]

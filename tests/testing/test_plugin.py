@@ -94,7 +94,7 @@ ASYNCHRONOUS = """
     @pytest.fixture
     def app(users):
         users.put("bob", 2)
-        yield dict(users=users)
+        yield users
         assert users.get("bob") == 3
 
     @pytest.fixture
@@ -103,7 +103,7 @@ ASYNCHRONOUS = """
 
     {mark}
     async def test_what_plain_fixtures_return_can_be_awaited(app, guard) -> None:
-        found = app["users"]
+        found = app
         assert isinstance(found, quorate.Map)
         async with guard:
             assert await found.increment("bob", await found.get("ann")) == 3
@@ -115,14 +115,23 @@ ASYNCHRONOUS = """
         assert await quorate_client.map("users").increment(name, users.get(name)) == 2
 
     @pytest.fixture
-    def handler(quorate_client: quorate.blocking.Client):
+    def handler(quorate_client):
         async def handle():
             return quorate_client.counter("calls").increment()
         return handle
 
+    @pytest.fixture
+    def annotated(quorate_client: quorate.Client):
+        return dict(calls=quorate_client.counter("calls"))
+
+    async def count(users):
+        return users.size()
+
     {mark}
-    async def test_an_annotation_keeps_it_blocking(handler) -> None:
+    async def test_other_code_gets_blocking_handles_unless_annotated(handler, users, annotated) -> None:
         assert await handler() == 1
+        assert await count(users) == 0
+        assert await annotated["calls"].increment() == 2
 
     @{fixture}
     async def service(quorate_client: quorate.Client) -> AsyncIterator[quorate.Counter]:
