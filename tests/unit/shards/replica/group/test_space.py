@@ -237,6 +237,7 @@ BOUNDED = {
     "LOCK": "it ends with the session",
     "ACKNOWLEDGE": "the reply goes to the sender's session",
     "SET_TTL": "the entry must exist",
+    "FAIL": "the task must exist, and keeps one short error",
 }
 """Why a command that is permitted without space, and has a name or a value, adds no lasting row."""
 
