@@ -99,7 +99,7 @@ def execute_on_map(held: dict[str, _Entry], call: Call) -> Any:
             return found and "never"
         case "keeping", [op, *args] if op != "add_once" or len(args) == 2:
             before = {one: entry.expires for one, entry in held.items()}
-            write = Call(call.process, call.start_us, call.kind, call.name, op, args, line=call.line)
+            write = Call(call.process, call.start_us, call.kind, call.name, op, args=args, line=call.line)
             result = execute_on_map(held, write)
             held.update({one: entry._replace(expires=before.get(one, True)) for one, entry in held.items()})
             return result
