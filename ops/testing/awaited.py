@@ -46,7 +46,7 @@ def _awaited_names(function: Callable[..., Any], is_result_awaited: bool) -> set
         return set()
     awaited: list[ast.expr] = []
     assignments: list[tuple[ast.expr, ast.expr]] = []
-    _, *inner = [node for node in ast.walk(tree) if isinstance(node, _FUNCTIONS)] or [tree]
+    inner = [node for node in ast.walk(tree) if isinstance(node, _FUNCTIONS)][1:]
     own = set(ast.walk(tree)).difference(*map(ast.walk, inner))
     for node in ast.walk(tree):
         match node:

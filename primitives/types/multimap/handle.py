@@ -194,7 +194,8 @@ class Multimap(WatchedHandle, Generic[V]):
 
         if self._port.gathering.step is None:
             return await find() is not None
-        return await self._contains(data, await beforehand(self._port, find) or sought.encoded, level)
+        found = await beforehand(self._port, find)
+        return await self._contains(data, found or sought.encoded, level)
 
     def _has_forms(self, sought: Sought) -> bool:
         """The state machine itself ignores the order of dicts, which is all that differs without a type."""
