@@ -28,6 +28,7 @@ from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
+from quorate.primitives.types.multimap.handle_order import keeping_turn, wait_for_turn
 from quorate.primitives.types.multimap.machine import (
     EMPTIED,
     MultimapMachine,
@@ -247,7 +248,12 @@ class Multimap(WatchedHandle, Generic[V]):
         """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes."""
         data, sought = encode_key(key), Sought(self._codec, value, normal=True)
-        body = (await self._as_stored([(data, sought)]))[0] if self._has_forms(sought) else sought.encoded
+        if self._has_forms(sought):
+            async with keeping_turn(self._port, self._ref):
+                (body,) = await self._as_stored([(data, sought)])
+        else:
+            body = sought.encoded
+            await wait_for_turn(self._port, self._ref)
         answer = await self._port.command(self._ref, Op.PUT, [data, len(body)], body, key=data)
         return bool(U32.unpack(answer.result)[0])
 
@@ -269,6 +275,7 @@ class Multimap(WatchedHandle, Generic[V]):
     async def remove(self, key: Key, value: V) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
         data, sought = encode_key(key), Sought(self._codec, value, normal=True)
+        await wait_for_turn(self._port, self._ref)
         return await sought.command(
             self._port,
             lambda form: ([data], form),
@@ -291,6 +298,7 @@ class Multimap(WatchedHandle, Generic[V]):
         end = fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
         check_whole(self._port, end, len(encoded))
         args = [data, *(len(value) for value in encoded[:end])]
+        await wait_for_turn(self._port, self._ref)
         answer = await self._port.command(self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=data)
         rest = encoded[end:]
         await self._put_all([data] * len(rest), rest)
@@ -312,6 +320,7 @@ class Multimap(WatchedHandle, Generic[V]):
 
     async def clear(self) -> None:
         """Removes all values of all keys. The partitions are cleared separately, not atomically."""
+        await wait_for_turn(self._port, self._ref)
         await everywhere(
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )

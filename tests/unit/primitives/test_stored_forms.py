@@ -7,6 +7,7 @@ from decimal import Decimal
 from typing import Any
 
 import pytest
+import trio
 
 from quorate import Check, NotApplied, Step, step
 from quorate.ops.generators.grpc_rules import COMPARES
@@ -101,3 +102,20 @@ async def test_a_step_compares_with_what_earlier_steps_wrote(shop: Together) -> 
         await shop.transact(step(offers.put, "k", OTHER), step(offers.remove, "k", value=OFFER))
     assert (raised.value.index, raised.value.__cause__) == (1, None)
     await shop.transact(step(offers.put, "k", OFFER), step(offers.remove, "k", value=OFFER))
+
+
+async def test_a_put_that_reads_first_keeps_its_place_among_the_writes(shop, monkeypatch, autojump_clock):
+    query, delays = LocalPort.query, [10, 20, 30]
+
+    async def the_first_is_slowest(*arguments: Any, **options: Any) -> Any:
+        await trio.sleep(delays.pop() if delays else 0)
+        return await query(*arguments, **options)
+
+    monkeypatch.setattr(LocalPort, "query", the_first_is_slowest)
+    one, other = shop.multimap("m", type=Offer), shop.multimap("m", type=Offer)
+    writes = (one.put, "k", OFFER), (other.remove_all, "k"), (one.put, "k", OTHER), (other.put, "k", OFFER)
+    async with trio.open_nursery() as tasks:
+        for write in writes:
+            tasks.start_soon(*write)
+            await trio.sleep(1)
+    assert await one.get("k") == [OTHER, OFFER]
