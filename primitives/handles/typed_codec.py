@@ -17,7 +17,8 @@ Details of the stored forms:
 - A pydantic model is its ``model_dump()``, or its JSON form if only that comes back equal. Reading accepts
   names and aliases. It comes back with all fields set, so ``exclude_unset`` leaves none out. A validator
   that changes a field each time makes the write fail.
-- A dict keeps its order, which comparisons ignore. Keys such as an int, UUID, date or enum become text.
+- A dict keeps its order, which comparisons ignore. Keys such as an int, UUID, date or enum become text. A
+  model's fields are sorted by name.
 - A time zone is stored as its offset, so in the repeated hour of autumn ``==`` fails for the same moment. A
   naive time loses its ``fold``.
 - An equal value of a related type is converted: 1 for a float, or a member of a ``StrEnum`` for a str.
@@ -303,7 +304,7 @@ def _stored(value: Any, path: Path, form: _Form) -> Any:
         return _stored(value.value, path, form)
     if (fields := _fields(value)) is not None:
         if _is_model(type(value)):
-            return _stored(_dumped(value), path, form)
+            return _stored(_with_sorted_fields(value, _dumped(value)), path, form)
         return _stored_record(value, fields, path, form)
     if isinstance(value, Mapping):
         check_shows_all(value, path)
@@ -397,6 +398,23 @@ def _dumped(model: Any) -> Any:
         declared = type(model).model_fields
         own = {name: getattr(model, name) for name, field in declared.items() if not field.exclude}
         return own | (model.model_extra or {})
+
+
+def _with_sorted_fields(value: Any, dump: Any) -> Any:
+    """Sorts the fields of the records in a model's dump, but no dict. Clients of 0.9.0 store models so, and
+    their transactions match only the same bytes."""
+    if type(dump) not in (dict, list, tuple):
+        return dump
+    if _is_model(type(value)) and isinstance(value, sys.modules["pydantic"].RootModel):
+        return _with_sorted_fields(value.root, dump)
+    if type(dump) is not dict:
+        is_alike = isinstance(value, list | tuple) and len(value) == len(dump)
+        return list(map(_with_sorted_fields, value, dump)) if is_alike else dump
+    if isinstance(value, Mapping):
+        return {key: _with_sorted_fields(value.get(key), part) for key, part in dump.items()}
+    fields = _fields(value) or {}
+    names = sorted(dump) if dump.keys() <= fields.keys() else dump
+    return {name: _with_sorted_fields(fields.get(name), dump[name]) for name in names}
 
 
 def _fields(value: Any) -> dict[str, Any] | None:
