@@ -175,6 +175,10 @@ class TypedCodec(Codec):
         value = self._read(data)
         if not isinstance(value, Unreadable):
             with suppress(TypeError, TooLarge):
+                # A default was not converted, such as 0 for a float. A write would convert it.
+                with suppress(TypeError):
+                    if encode_value(_stored(value, (), _AS_GIVEN)) != data:
+                        value = self._read_back(self._encode(value))
                 return encode_value(_stored(value, (), _COMPARED))
         return data
 

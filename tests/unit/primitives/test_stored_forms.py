@@ -23,12 +23,13 @@ class Offer:
     price: Decimal
     tags: frozenset[str]
     place: str = "main"
+    discount: float = 0
 
 
 OFFER = Offer({"z": 1, "a": 2}, Decimal("1.5"), frozenset("ab"))
 OTHER = replace(OFFER, place="annex")
 OLDER = {"tiers": {"z": 1, "a": 2}, "price": "1.5", "tags": ["a", "b"]}
-OWN = OLDER | {"place": "main"}
+OWN = OLDER | {"place": "main", "discount": 0.0}
 FORMS = {
     "own": OWN,
     "older class": OLDER,
