@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from functools import partial
-from types import coroutine
+from types import FunctionType, coroutine
 from typing import Any, Final
 
 import trio
@@ -41,8 +41,12 @@ Steps = Coroutine[Any, Any, Any]
 
 
 def is_plain(owner: object, name: str) -> bool:
-    """Whether a method of an async handle can run without a task."""
-    return (type(owner).__name__, name) in PLAIN
+    """Whether a method of an async handle can run without a task. A replacement, as by a test or by
+    instrumentation, may use trio."""
+    if (type(owner).__name__, name) not in PLAIN:
+        return False
+    method = getattr(type(owner), name)
+    return type(method) is FunctionType and method.__globals__.get("__name__", "").startswith("quorate.")
 
 
 @coroutine

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from functools import wraps
 
 import pytest
 import trio
@@ -106,3 +107,15 @@ def test_each_thread_gets_its_own_answer(client):
     counter = client.counter("plain, shared")
     with ThreadPoolExecutor(8) as pool:
         assert sorted(pool.map(counter.add, [1] * 200)) == list(range(1, 201))
+
+
+def test_a_replaced_method_may_use_trio(client, monkeypatch):
+    get = quorate.Map.get
+
+    @wraps(get)
+    async def delayed(*arguments, **options):
+        await trio.sleep(0.001)
+        return await get(*arguments, **options)
+
+    monkeypatch.setattr(quorate.Map, "get", delayed)
+    assert client.map("replaced").get("k", 1, timeout=GUARD_S) == 1
