@@ -11,6 +11,7 @@ have the rest.
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 import time
@@ -53,6 +54,7 @@ WITHDRAW_SECONDS: Final = 1.0
 """How long a cancelled lock request may delay its cancellation to withdraw itself."""
 LEAVE_SECONDS: Final = 1.0
 """How long a closing client waits for the end of its session."""
+_LOOK_SECONDS: Final = 0.02
 WITHDRAW_ALL_SECONDS: Final = 0.5
 """How much of that the withdrawal of waiting calls may take."""
 SLEEP_MS_MAX: Final = 1000
@@ -91,6 +93,15 @@ class Watcher(Protocol):
 
     def close(self) -> None:
         """The client was closed."""
+
+
+class _ThreadCalls(threading.local):
+    def __init__(self) -> None:
+        self.is_cancelled: Final[dict[object, bool]] = {}
+
+
+thread_calls: Final = _ThreadCalls()
+"""The calls of ``run_in_thread`` that this thread's event loop waits for."""
 
 
 class Sleeper(Protocol):
@@ -404,21 +415,32 @@ class ClientDriver(ABC):
     # --- The end --------------------------------------------------------------------------------------
 
     async def leave(self) -> None:
-        """Ends the session, in at most ``LEAVE_SECONDS``. Calls that still wait fail."""
+        """Ends the session, in at most ``LEAVE_SECONDS`` after the threads of its blocks. Calls that still
+        wait fail."""
         self._closed = self._closed or CLOSED
         self.holds.close()
         try:
-            with anyio.move_on_after(LEAVE_SECONDS, shield=True):
+            with anyio.move_on_after(LEAVE_SECONDS, shield=True) as limit:
                 with anyio.move_on_after(WITHDRAW_ALL_SECONDS):
                     await self._withdraw_all()
                 for guard in tuple(self.guards):  # Other tasks must not go on as if they held their locks.
                     guard.lose()
+                await self._wait_for_threads(limit)
                 if self.keeps_session:
                     return
                 while not self.core.end_sessions(self.clock()) and self.core.is_connected:
                     await self._next_poll()
         finally:
             self._end()
+
+    async def _wait_for_threads(self, limit: anyio.CancelScope) -> None:
+        """Keeps the session while a cancelled block may wait in ``run_in_thread``. A call that is not
+        cancelled within ``LEAVE_SECONDS`` belongs to no such block."""
+        calls, began = thread_calls.is_cancelled, anyio.current_time()
+        while self.guards and calls and (any(calls.values()) or anyio.current_time() < began + LEAVE_SECONDS):
+            limit.deadline = math.inf
+            await anyio.sleep(_LOOK_SECONDS)
+            limit.deadline = anyio.current_time() + LEAVE_SECONDS
 
     async def _withdraw_all(self) -> None:
         """Withdraws the calls that wait for grants. The end of the session would return a lock, but not a

@@ -13,6 +13,7 @@ import anyio
 import anyio.lowlevel
 
 from quorate.primitives.runtime.frames import running_trio
+from quorate.router.client.driver import thread_calls
 from quorate.router.client.outages import warn
 
 T = TypeVar("T")
@@ -49,6 +50,17 @@ async def run_in_thread(
             except BaseException as error:
                 outcome.set_exception(error)
 
+    calls = thread_calls.is_cancelled
+    calls[outcome] = False
+    try:
+        return await _wait_for(work, outcome, on_cancel)
+    finally:
+        del calls[outcome]
+
+
+async def _wait_for(
+    work: Callable[[], None], outcome: Future[T], on_cancel: Callable[[], object] | None
+) -> T:
     if (trio := running_trio()) is not None:
         to_thread: Any = partial(trio.to_thread.run_sync, abandon_on_cancel=True)
         call_in_loop = trio.lowlevel.current_trio_token().run_sync_soon
@@ -64,6 +76,7 @@ async def run_in_thread(
         first = error  # anyio would take any cancellation that is raised in this clause for its own.
     else:
         return outcome.result()
+    thread_calls.is_cancelled[outcome] = True
     ended = anyio.Event()
     outcome.add_done_callback(lambda _: call_in_loop(ended.set))
     try:

@@ -18,6 +18,7 @@ import trio
 
 import quorate.blocking
 from quorate import SessionLost, run_in_thread
+from quorate.router.client.driver import LEAVE_SECONDS
 from quorate.testing import cluster
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
@@ -182,3 +183,30 @@ def test_the_recipe_of_the_manual_keeps_its_lock_after_sigterm_until_the_thread_
         assert program.communicate("\n", timeout=GUARD_S)[0] == ""
         assert program.returncode == 0
         assert lock.holder(timeout=GUARD_S) is None
+
+
+@both_loops
+async def test_closing_the_client_keeps_a_lock_until_the_thread_of_its_block_has_ended(url):
+    begun, told, holders = threading.Event(), threading.Event(), []
+
+    def work():
+        begun.set()
+        assert told.wait(GUARD_S)
+        with quorate.blocking.connect(url) as other:
+            with pytest.raises(TimeoutError):
+                other.lock("closing").acquire(timeout=2 * LEAVE_SECONDS)
+            holders.append(other.lock("closing").holder())
+
+    async def request(client):
+        with pytest.raises(SessionLost):
+            async with client.lock("closing"):
+                await run_in_thread(work, on_cancel=told.set)
+
+    async with anyio.create_task_group() as tasks:
+        is_closed = threading.Event()
+        tasks.start_soon(run_in_thread, is_closed.wait, GUARD_S)  # It belongs to no block.
+        async with quorate.connect(url) as client:
+            tasks.start_soon(request, client)
+            assert await run_in_thread(begun.wait, GUARD_S)
+        is_closed.set()
+        assert any(holders)
