@@ -28,6 +28,7 @@ from quorate.primitives.wire.codec import encode_given
 from quorate.router.blocking.calls import CLOSED, Call
 from quorate.router.blocking.guards import check_threads
 from quorate.router.blocking.order import Order
+from quorate.router.blocking.resting import Rest, will_fork_unsafely
 from quorate.router.blocking.states import (
     ABANDON,
     BEGIN,
@@ -137,8 +138,10 @@ class Opening(Openers):
 class ClientThread:
     """The session of a blocking client in one process, and its thread. The first call starts both."""
 
-    def __init__(self, attach: Attach, namespace: str) -> None:
-        """Does nothing yet. ``namespace`` is that of the client."""
+    def __init__(self, attach: Attach, namespace: str, may_rest: bool = False) -> None:
+        """Does nothing yet. ``namespace`` is that of the client. ``may_rest``: the thread runs no node."""
+        self._may_rest: Final = may_rest
+        self._rest: Rest | None = None
         self._attach: Final = attach
         self.opening: Final = Opening(self, namespace)
         self._first: Final[list[threading.Thread | None]] = []
@@ -239,6 +242,8 @@ class ClientThread:
                     )
                     self._token = trio.lowlevel.current_trio_token()
                     self._stopping = trio.Event()
+                    if self._may_rest and will_fork_unsafely():
+                        self._rest = Rest(self._token.run_sync_soon, self._is_idle)
                     self._client = client
                     is_exiting = self.is_closed  # Then nothing would set the event.
                     self._started.set()
@@ -288,7 +293,17 @@ class ClientThread:
             self._token.run_sync_soon(function, *arguments)
         except trio.RunFinishedError:
             return False
+        if self._rest is not None:
+            self._rest.end()
         return True
+
+    def _is_idle(self) -> bool:
+        """Whether nothing is lost if the thread stands still."""
+        driver = self.client.driver
+        if self.is_closed or self._running or self._wakeups.due or driver.has_watchers or driver.feeds:
+            return False
+        groups = driver.core.groups.values()
+        return not self._untaken and not any(group.holds_anything for group in groups)
 
     def stop(self) -> None:
         """Ends the session, without waiting for it."""
@@ -377,6 +392,8 @@ class ClientThread:
                 self.post(self.stepper.cancel, call)
                 if not reached(call.is_finished, BUSY_SECONDS):
                     raise TimeoutError(f"{call} took too long: the client's thread is busy")
+            if self._rest is not None and will_fork_unsafely():
+                self._rest.begin()
             error = self._error(call)
             outcome = call.outcome() if error is None else None
             if not call.take():
@@ -652,10 +669,10 @@ def _wait_for_exit() -> None:
 class Sessions:
     """The sessions of a blocking client: one in each process that uses it."""
 
-    def __init__(self, attach: Attach, namespace: str) -> None:
-        self._attach: Final = attach
+    def __init__(self, attach: Attach, namespace: str, *, may_rest: bool = False) -> None:
+        self._new_thread: Final = partial(ClientThread, attach, namespace, may_rest)
         self.namespace: Final = namespace
-        self._thread = ClientThread(attach, namespace)
+        self._thread = self._new_thread()
         _clients.add(self)
 
     @property
@@ -665,13 +682,13 @@ class Sessions:
         thread = self._thread
         while (successors := thread.successors) is not None:
             if not successors:
-                successors.append(ClientThread(self._attach, self.namespace))
+                successors.append(self._new_thread())
             thread = self._thread = successors[0]
         return thread
 
     def renew(self) -> None:
         """Begins anew in a forked process. A closed client stays closed."""
-        inherited, self._thread = self._thread, ClientThread(self._attach, self.namespace)
+        inherited, self._thread = self._thread, self._new_thread()
         self._thread.is_closed = inherited.is_closed and inherited.successors is None
         inherited.abandon()
 

@@ -626,7 +626,7 @@ class Items(Remote, Iterator[T]):
         """Ends the iteration, without waiting for the cluster. Leaving a ``with`` block does the same, and so
         does dropping the last reference, as a ``for`` loop does at its end."""
         self._is_closed = True
-        if self._feed is not None:
+        if self._feed is not None and self._feed.end is None:
             self._thread.post(self._feed.close)
 
     def __enter__(self) -> Self:
