@@ -305,6 +305,11 @@ class Feed:
                 self._asking.cancel()
                 self._is_idle = self._is_idle and self._is_ahead
 
+    def close_soon(self) -> None:
+        """Like :meth:`close`, for any thread. A feed that has ended does not wake the client's thread."""
+        if self.end is None:
+            self._thread.post(self.close)
+
     def close(self) -> None:
         """Ends the feed and its source."""
         self._scope.cancel()

@@ -512,7 +512,7 @@ class Items(Remote, Iterator[T]):
                 self._feed = feed
                 if self._is_closed:  # By another thread or a signal handler, which had no feed to close.
                     feed.close()
-                finalize(self, self._thread.post, feed.close).atexit = False
+                finalize(self, feed.close_soon).atexit = False
 
     def __iter__(self) -> Self:
         """Returns itself."""
@@ -626,8 +626,8 @@ class Items(Remote, Iterator[T]):
         """Ends the iteration, without waiting for the cluster. Leaving a ``with`` block does the same, and so
         does dropping the last reference, as a ``for`` loop does at its end."""
         self._is_closed = True
-        if self._feed is not None and self._feed.end is None:
-            self._thread.post(self._feed.close)
+        if self._feed is not None:
+            self._feed.close_soon()
 
     def __enter__(self) -> Self:
         """Begins now, not with the first item."""
