@@ -349,6 +349,7 @@ async def groups(group: quorate.Group[User, Job, int]) -> None:
     print(await group.send("a", Job.REPORT), await group.send_all(Job.REPORT), await group.try_join("b", ANN))
     print([one.metadata.age async for one in group.members()], await group.forget("a"), group.watch())
     await member.leave()
+    registration: quorate.Registration[User, Job, int]
     async with group.register("a", ANN) as registration, group.cached() as members:
         await registration.update(members["a"].metadata)
         assert_type((await registration.receive()).value, Job)

@@ -85,3 +85,7 @@ async def checking_a_program(running: quorate.testing.Cluster, node: quorate.tes
         fault()
     running.kill()
     await running.heal()
+
+
+async def in_a_thread() -> None:
+    assert_type(await quorate.run_in_thread(len, "text", on_cancel=print), int)
