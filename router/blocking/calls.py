@@ -70,6 +70,7 @@ class Call:
         "finished",
         "future",
         "is_plain",
+        "is_write",
         "made",
         "result",
         "scope",
@@ -99,6 +100,7 @@ class Call:
         self.fate: Fate = OFFERED
         self.is_plain: Final = is_plain
         self.turn = turn
+        self.is_write: Final = turn is not None and turn.kind in (WRITE, ALONE)
         self.would_wait = False
         """Whether a call with ``timeout=0`` has ended because it would wait for other clients."""
         self.caller: Final = threading.current_thread()
@@ -133,7 +135,7 @@ class Call:
     @property
     def is_submitted_write(self) -> bool:
         """Whether it may change something, and waits for no other client and in no thread."""
-        return self.future is not None and self.turn is not None and self.turn.kind in (WRITE, ALONE)
+        return self.future is not None and self.is_write
 
     def _give_up(self) -> None:
         self.would_wait = True

@@ -77,7 +77,7 @@ def client_of(attach: Attach, namespace: str = "") -> Client:
     """Returns a client whose sessions begin with ``attach``. That is called once in each process that uses
     the client. Raises RuntimeError if the client's thread would stand still."""
     check_uwsgi()
-    return Client(Sessions(attach, namespace, may_rest=True))
+    return Client(Sessions(attach, namespace))
 
 
 def end_with(client: Client, error: Exception) -> None:

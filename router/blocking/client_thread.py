@@ -28,7 +28,7 @@ from quorate.primitives.wire.codec import encode_given
 from quorate.router.blocking.calls import CLOSED, Call
 from quorate.router.blocking.guards import check_threads
 from quorate.router.blocking.order import Order
-from quorate.router.blocking.resting import Rest, will_fork_unsafely
+from quorate.router.blocking.resting import Rest, warn_of_forks, will_fork_unsafely
 from quorate.router.blocking.states import (
     ABANDON,
     BEGIN,
@@ -138,9 +138,15 @@ class Opening(Openers):
 class ClientThread:
     """The session of a blocking client in one process, and its thread. The first call starts both."""
 
-    def __init__(self, attach: Attach, namespace: str, may_rest: bool = False) -> None:
-        """Does nothing yet. ``namespace`` is that of the client. ``may_rest``: the thread runs no node."""
-        self._may_rest: Final = may_rest
+    def __init__(self, attach: Attach, namespace: str, runs_node: bool) -> None:
+        """Does nothing yet. ``namespace`` is that of the client."""
+        self._runs_node: Final = runs_node
+        self.holders: Final[dict[Any, Any]] = {}
+        """For the open ``blocks.Block`` of each grant: the thread that has entered it."""
+        self._awaited: dict[Any, threading.Thread] = {}
+        """Those for which the session goes on, although the client is closed."""
+        self._cut_off: Final[set[Call]] = set()
+        """The calls that were cancelled then."""
         self._rest: Rest | None = None
         self._attach: Final = attach
         self.opening: Final = Opening(self, namespace)
@@ -242,7 +248,7 @@ class ClientThread:
                     )
                     self._token = trio.lowlevel.current_trio_token()
                     self._stopping = trio.Event()
-                    if self._may_rest and will_fork_unsafely():
+                    if not self._runs_node and will_fork_unsafely():
                         self._rest = Rest(self._token.run_sync_soon, self._is_idle)
                     self._client = client
                     is_exiting = self.is_closed  # Then nothing would set the event.
@@ -251,6 +257,8 @@ class ClientThread:
                         await self._stopping.wait()
                         await self._finish_writes()
                         await self._withdraw_untaken()
+                        if self._awaited:
+                            await self._wait_for_holders()
             except QuorateError as error:  # An embedded node could not start, or had to stop.
                 self._failure = error
             finally:
@@ -266,6 +274,30 @@ class ClientThread:
             while writes := [call for call in writes if call.work == RUNNING and call.is_wanted()]:  # noqa: ASYNC110
                 await trio.sleep(_LOOK_SECONDS)
         self._unfinished = sum(call.work == RUNNING for call in writes)
+
+    async def _wait_for_holders(self) -> None:
+        """Ends all calls and tells the holders, since each may wait for the client's end."""
+        self._cut_off.update(self._running)
+        for call in self._cut_off:
+            self.stepper.cancel(call)
+        for block in self._awaited:
+            block.give_notice()
+        while not self._is_exiting:
+            await trio.sleep(_LOOK_SECONDS)
+            if not any(block in self.holders and one.is_alive() for block, one in self._awaited.items()):
+                break
+        await self._withdraw_untaken()
+
+    def stop_after_holders(self) -> bool:
+        """For a program that exits: closes the client, but keeps the session while threads that Python will
+        wait for are inside the blocks of grants. Does nothing and returns False if there are none."""
+        if self.is_closed or self._runs_node:
+            return False
+        others = _program_threads()
+        self._awaited = {block: one for block, one in self.holders.copy().items() if one in others}
+        if self._awaited:
+            self.stop()
+        return self.is_closed
 
     def _report_unfinished(self) -> None:
         left, self._unfinished = self._unfinished, 0
@@ -339,6 +371,7 @@ class ClientThread:
     def close(self) -> None:
         """Ends the session, and waits until everything that it held is released, two seconds at most."""
         self.is_closed = True
+        self._awaited = {}
         self._first.append(None)
         if self._thread is None:
             self._started.set()  # For a first call that came too late.
@@ -413,6 +446,8 @@ class ClientThread:
         """Starts a call and returns its ``Future``. Cancelling that withdraws the call."""
         future: Future[Any] = _Future(self)
         call.future = future
+        if will_fork_unsafely():
+            warn_of_forks()
         if call.limit is not None:
             call.scope.relative_deadline = call.limit
 
@@ -515,7 +550,11 @@ class ClientThread:
         """The error of a finished call; None if it has a result."""
         if call.error is not None:
             return call.error.with_traceback(_shortened(call.error))
-        return self._too_late(call) if call.scope.cancelled_caught else None
+        if not call.scope.cancelled_caught:
+            return None
+        if call not in self._cut_off:
+            return self._too_late(call)
+        return OutcomeUnknown(f"the client was closed during {call}") if call.is_write else self._closed()
 
     def _sweep(self) -> None:
         """Acknowledges the grants that their callers have, and withdraws calls whose callers have given
@@ -669,8 +708,8 @@ def _wait_for_exit() -> None:
 class Sessions:
     """The sessions of a blocking client: one in each process that uses it."""
 
-    def __init__(self, attach: Attach, namespace: str, *, may_rest: bool = False) -> None:
-        self._new_thread: Final = partial(ClientThread, attach, namespace, may_rest)
+    def __init__(self, attach: Attach, namespace: str, *, runs_node: bool = False) -> None:
+        self._new_thread: Final = partial(ClientThread, attach, namespace, runs_node)
         self.namespace: Final = namespace
         self._thread = self._new_thread()
         _clients.add(self)

@@ -297,7 +297,7 @@ class Held(_Managing):
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls ``callback`` in a thread of its own as soon as it is lost, for example ``stop.set`` of a
-        ``threading.Event``. Does not call it after a release, or when the client is closed."""
+        ``threading.Event``. Does not call it after a release, or after the client's ``close``."""
         self._find()
         _check_callback(callback)
 
@@ -311,13 +311,17 @@ class Held(_Managing):
         """``connected``, ``suspended`` (not confirmed for a while, but still held), ``lost`` or ``released``,
         by the clock at this moment."""
         state: str = self._find().state
-        return state
+        return LeaseState.LOST if self._has_notice else state
+
+    @property
+    def _has_notice(self) -> bool:
+        return self._block is not None and self._block.has_notice
 
     def remaining(self) -> float:
         """Seconds for which it is certainly still held, even if the cluster cannot be reached; 0 if it is
         lost or released."""
         seconds: float = self._find().remaining()
-        return seconds
+        return 0.0 if self._has_notice else seconds
 
     def release(self, *, timeout: float | None = None) -> bool:
         """Releases it and waits for the cluster. Returns False if it was already lost or released. After
@@ -795,7 +799,12 @@ class ClientBase(Remote):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Closes the client. Raises the error that ended it before, unless the block raised another."""
+        """Closes the client. Raises the error that ended it before, unless the block raised another.
+
+        After SystemExit or KeyboardInterrupt, other threads may still work inside blocks. Their grants then
+        count as lost and call ``on_lost``, but are released only when those blocks end."""
+        if isinstance(error, SystemExit | KeyboardInterrupt) and self._sessions.thread.stop_after_holders():
+            return
         if self._sessions.thread.is_own_thread:  # The garbage collector closes a generator in any thread.
             self._sessions.thread.stop()
             return

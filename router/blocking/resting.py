@@ -10,7 +10,8 @@ import os
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from operator import call
+from functools import cache
+from operator import methodcaller
 from threading import Lock
 from typing import Final
 
@@ -19,10 +20,15 @@ import trio
 from quorate.router.client.outages import warn
 
 _WAIT_SECONDS: Final = 2.0
-_ADVICE: Final = (
-    "the client holds or watches something before uWSGI forks; if it still does at a fork, that worker may"
-    " hang: start uWSGI with --lazy-apps"
-)
+
+
+@cache
+def warn_of_forks() -> None:
+    """Logs once that the thread cannot rest."""
+    warn(
+        "the client holds, watches or submits something before uWSGI forks; if its thread still runs at a"
+        " fork, that worker may hang: start uWSGI with --lazy-apps"
+    )
 
 
 def will_fork_unsafely() -> bool:
@@ -41,7 +47,6 @@ class Rest:
         self._soon: Final = soon
         self._is_idle: Final = is_idle
         self._wakes: Final[list[Lock]] = []
-        self._has_warned = False
 
     def begin(self) -> None:
         """Returns when the thread rests, or has found that it cannot."""
@@ -63,9 +68,7 @@ class Rest:
     def _rest(self, begun: Lock, woken: Lock) -> None:
         if self._is_idle():
             # One call of C code, so the caller gets the GIL only when this thread no longer wants it.
-            list(map(call, (begun.release, woken.acquire)))
-            return
-        if not self._has_warned:
-            self._has_warned = True
-            warn(_ADVICE)
-        begun.release()
+            list(map(methodcaller("__call__"), (begun.release, woken.acquire)))
+        else:
+            warn_of_forks()
+            begun.release()

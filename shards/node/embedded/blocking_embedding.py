@@ -60,7 +60,7 @@ def embedded(
             end_with(client, error)
 
     attach()  # Raises ValueError now, not at the first call.
-    client = _EmbeddedClient(Sessions(attach, namespace))
+    client = _EmbeddedClient(Sessions(attach, namespace, runs_node=True))
     made = ref(client)
     return client
 
