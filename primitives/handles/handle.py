@@ -244,6 +244,9 @@ class ClientPort(Protocol):
     def _session_seconds(self) -> float:
         """The session timeout."""
 
+    def _is_closing(self) -> bool:
+        """Whether the client has begun to close."""
+
     def _has_level(self, level: int) -> bool:
         """Whether the cluster is known to have a feature level. If not, a later call may know more."""
 

@@ -39,7 +39,6 @@ class Block:
         self._callbacks: list[Callable[[], object]] = []
         self._is_taken_away = False
         """Whether another client has ended what the block holds."""
-        self.has_notice = False
         self._refusal: Exception | None = None
         """The error of entering the block."""
         self.value: Any = None
@@ -58,7 +57,6 @@ class Block:
         if self._thread.tasks is None:
             raise ClientClosed(CLOSED)
         begun = Milestone()
-        self._thread.holders[self] = CALLER.get()
         self._thread.tasks.start_soon(self._run, begun.set)
         await begun.wait(self._thread.stepper, shield=True)
         return self._entered()
@@ -93,17 +91,16 @@ class Block:
                 self._refusal = error
                 begun()
         finally:
-            self._thread.holders.pop(self, None)
             self._over.set()
             self._tell()
 
     def give_notice(self) -> None:
         """Shows the grant as lost, so that the other thread leaves the block. It is held until then."""
-        self.has_notice = self._is_taken_away = True
-        self._tell()
+        self._is_taken_away = True
+        self._tell(even_if_closed=True)
 
-    def _tell(self) -> None:
-        if self.is_lost and (self.has_notice or not self._thread.is_closed):
+    def _tell(self, *, even_if_closed: bool = False) -> None:
+        if self.is_lost and (even_if_closed or not self._thread.is_closed):
             callbacks, self._callbacks = self._callbacks, []
             for callback in callbacks:
                 _run_apart(callback)

@@ -16,8 +16,8 @@ from datetime import UTC, datetime
 from functools import partial
 from importlib import import_module
 from types import TracebackType
-from typing import Any, Final, cast
-from weakref import WeakSet
+from typing import Any, Final, Protocol, cast
+from weakref import WeakKeyDictionary, WeakSet
 
 import anyio
 import trio
@@ -135,15 +135,27 @@ class Opening(Openers):
         return getattr(self._thread.client, name)
 
 
+class Holder(Protocol):
+    """A grant of the blocking client."""
+
+    _was_entered: bool
+
+    def _is_held(self) -> bool:
+        """Whether it is neither released nor really lost."""
+
+    def _give_notice(self) -> None:
+        """Shows it as lost, so that its thread stops working."""
+
+
 class ClientThread:
     """The session of a blocking client in one process, and its thread. The first call starts both."""
 
     def __init__(self, attach: Attach, namespace: str, runs_node: bool) -> None:
         """Does nothing yet. ``namespace`` is that of the client."""
         self._runs_node: Final = runs_node
-        self.holders: Final[dict[Any, Any]] = {}
-        """For the open ``blocks.Block`` of each grant: the thread that has entered it."""
-        self._awaited: dict[Any, threading.Thread] = {}
+        self.holders: Final[WeakKeyDictionary[Holder, threading.Thread]] = WeakKeyDictionary()
+        """For each grant: the thread that has acquired it, or entered its block."""
+        self._awaited: dict[Holder, threading.Thread] = {}
         """Those for which the session goes on, although the client is closed."""
         self._cut_off: Final[set[Call]] = set()
         """The calls that were cancelled then."""
@@ -280,21 +292,26 @@ class ClientThread:
         self._cut_off.update(self._running)
         for call in self._cut_off:
             self.stepper.cancel(call)
-        for block in self._awaited:
-            block.give_notice()
+        for grant in self._awaited:
+            grant._give_notice()
         while not self._is_exiting:
             await trio.sleep(_LOOK_SECONDS)
-            if not any(block in self.holders and one.is_alive() for block, one in self._awaited.items()):
+            if not any(grant._is_held() and one.is_alive() for grant, one in self._awaited.items()):
                 break
         await self._withdraw_untaken()
 
-    def stop_after_holders(self) -> bool:
-        """For a program that exits: closes the client, but keeps the session while threads that Python will
-        wait for are inside the blocks of grants. Does nothing and returns False if there are none."""
+    def stop_after_holders(self, *, only_blocks: bool) -> bool:
+        """Closes the client, but keeps the session while other threads hold grants, except daemon threads.
+        Does nothing and returns False if there are none."""
         if self.is_closed or self._runs_node:
             return False
         others = _program_threads()
-        self._awaited = {block: one for block, one in self.holders.copy().items() if one in others}
+        for reference in self.holders.keyrefs():  # Other threads may add grants meanwhile.
+            grant = reference()
+            if grant is None or (only_blocks and not grant._was_entered):
+                continue
+            if grant._is_held() and self.holders[grant] in others:
+                self._awaited[grant] = self.holders[grant]
         if self._awaited:
             self.stop()
         return self.is_closed

@@ -284,6 +284,10 @@ class Held(_Managing):
         self._block = block
         """Guards the grant while a thread is in its block, or has a callback for its loss."""
         self._was_entered = block is not None
+        self._has_notice = False
+        self._is_left = False
+        """Whether its thread has called ``release`` of a closed client. The session's end releases it."""
+        self._thread.holders[self] = threading.current_thread()
         self.token: Final[int] = inner.token
         """The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
         which must reject lower tokens: a process may be paused and act after its lease was lost."""
@@ -293,7 +297,7 @@ class Held(_Managing):
         """Whether it was lost, by the clock at this moment: another client may hold it now. Cheap enough for
         every step of a loop."""
         is_lost: bool = self._find().state == LeaseState.LOST
-        return is_lost or (self._block is not None and self._block.is_lost)
+        return is_lost or self._has_notice or (self._block is not None and self._block.is_lost)
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls ``callback`` in a thread of its own as soon as it is lost, for example ``stop.set`` of a
@@ -313,9 +317,13 @@ class Held(_Managing):
         state: str = self._find().state
         return LeaseState.LOST if self._has_notice else state
 
-    @property
-    def _has_notice(self) -> bool:
-        return self._block is not None and self._block.has_notice
+    def _is_held(self) -> bool:
+        return not self._is_left and not _is_over(self)
+
+    def _give_notice(self) -> None:
+        self._has_notice = True
+        if self._block is not None:
+            self._block.give_notice()
 
     def remaining(self) -> float:
         """Seconds for which it is certainly still held, even if the cluster cannot be reached; 0 if it is
@@ -328,6 +336,7 @@ class Held(_Managing):
         ``timeout`` seconds, the release goes on in the background. So it does at once in the client's own
         thread, as in a callback or a finalizer."""
         inner = self._find()
+        self._is_left = self._thread.is_closed
 
         async def release() -> Any:
             try:
@@ -362,6 +371,7 @@ class Held(_Managing):
             self._watch(self, sys._getframe(1))
             self._find()
             self._was_entered = True
+            self._thread.holders[self] = threading.current_thread()
             self._thread.wait(Call(self._guard, is_plain=True))
         except BaseException:
             self._abandon_soon()
@@ -374,7 +384,7 @@ class Held(_Managing):
     ) -> None:
         """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
         if error is not None and holding.has_failed(error):
-            kind = Exception
+            kind = holding.Interrupted if self._thread.is_closed else Exception  # Closing makes calls raise.
             self._inner._note_error(error)
         self._leave(kind)
 
@@ -801,9 +811,11 @@ class ClientBase(Remote):
     ) -> None:
         """Closes the client. Raises the error that ended it before, unless the block raised another.
 
-        After SystemExit or KeyboardInterrupt, other threads may still work inside blocks. Their grants then
-        count as lost and call ``on_lost``, but are released only when those blocks end."""
-        if isinstance(error, SystemExit | KeyboardInterrupt) and self._sessions.thread.stop_after_holders():
+        After an exception, other threads may still work inside the blocks of grants. Those count as lost and
+        call ``on_lost``, but are released only when the blocks end. After SystemExit or KeyboardInterrupt,
+        the same holds for grants that other threads have acquired without a block."""
+        is_exiting = isinstance(error, SystemExit | KeyboardInterrupt)
+        if error is not None and self._sessions.thread.stop_after_holders(only_blocks=not is_exiting):
             return
         if self._sessions.thread.is_own_thread:  # The garbage collector closes a generator in any thread.
             self._sessions.thread.stop()

@@ -609,6 +609,9 @@ class Client(Openers):
     def _session_seconds(self) -> float:
         return self._core.settings.timeout_ms / 1000
 
+    def _is_closing(self) -> bool:
+        return self._driver.is_closing
+
     def _has_level(self, level: int) -> bool:
         core = self._core
         if core.level < level:

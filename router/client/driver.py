@@ -414,6 +414,11 @@ class ClientDriver(ABC):
 
     # --- The end --------------------------------------------------------------------------------------
 
+    @property
+    def is_closing(self) -> bool:
+        """Whether it takes no more calls."""
+        return self._closed is not None
+
     async def leave(self) -> None:
         """Ends the session, in at most ``LEAVE_SECONDS`` after the threads of its blocks. Calls that still
         wait fail."""
@@ -437,10 +442,18 @@ class ClientDriver(ABC):
         """Keeps the session while a cancelled block may wait in ``run_in_thread``. A call that is not
         cancelled within ``LEAVE_SECONDS`` belongs to no such block."""
         calls, began = thread_calls.is_cancelled, anyio.current_time()
+        interruption: BaseException | None = None
         while self.guards and calls and (any(calls.values()) or anyio.current_time() < began + LEAVE_SECONDS):
             limit.deadline = math.inf
-            await anyio.sleep(_LOOK_SECONDS)
+            try:
+                await anyio.sleep(_LOOK_SECONDS)
+            except (anyio.get_cancelled_exc_class(), KeyboardInterrupt) as error:
+                if limit.cancel_called:
+                    raise
+                interruption = error  # A second signal passes the shield.
             limit.deadline = anyio.current_time() + LEAVE_SECONDS
+        if interruption is not None:
+            raise interruption
 
     async def _withdraw_all(self) -> None:
         """Withdraws the calls that wait for grants. The end of the session would return a lock, but not a

@@ -307,6 +307,9 @@ class LocalPort:
     def _session_seconds(self) -> float:
         return 10.0
 
+    def _is_closing(self) -> bool:
+        return False
+
     def _has_level(self, level: int) -> bool:
         return True
 

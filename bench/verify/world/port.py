@@ -280,6 +280,9 @@ class SimPort:
     def _session_seconds(self) -> float:
         return self._owner.core.settings.timeout_ms / 1000
 
+    def _is_closing(self) -> bool:
+        return False
+
     def _has_level(self, level: int) -> bool:
         return self._owner.core.level >= level
 

@@ -314,7 +314,7 @@ class Task(Held, Generic[V]):
         self._error = text_of(error)
 
     async def _release_after_error(self, error: BaseException) -> None:
-        if has_failed(error):
+        if has_failed(error) and not self._port._is_closing():  # Closing makes the block's calls raise.
             self._verdict = (Op.FAIL, self._failure(self._retry_ms, self._error or text_of(error)))
         elif not self._released and not self.lost:
             note_cancelled(self._port, self._ref, self.id)
