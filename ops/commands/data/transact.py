@@ -81,8 +81,8 @@ async def transact(
     Example: quorate transact --together 'shop 17' 'counter add stock -1' 'log append audit sold'
 
     Each step is a command of a type, as one argument and without `quorate`. It must not wait or list. All
-    primitives must be co-located under the key of --together, or all steps must use one primitive without
-    partitions.
+    primitives must be co-located under the key of --together, or all steps must use one primitive. If that
+    has partitions, all steps must name the same key.
 
     The command prints a row for each step. Exit code 4: a step did not meet its condition, and none took
     effect.
