@@ -301,11 +301,11 @@ class ClientThread:
         await self._withdraw_untaken()
 
     def stop_after_holders(self, *, only_blocks: bool) -> bool:
-        """Closes the client, but keeps the session while other threads hold grants, except daemon threads.
+        """Closes the client, but keeps the session while other threads hold grants, until the process exits.
         Does nothing and returns False if there are none."""
         if self.is_closed or self._runs_node:
             return False
-        others = _program_threads()
+        others = set(threading.enumerate()) - {threading.current_thread(), self._thread}
         for reference in self.holders.keyrefs():  # Other threads may add grants meanwhile.
             grant = reference()
             if grant is None or (only_blocks and not grant._was_entered):

@@ -383,8 +383,10 @@ class Held(_Managing):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
-        if error is not None and holding.has_failed(error):
-            kind = holding.Interrupted if self._thread.is_closed else Exception  # Closing makes calls raise.
+        if self._thread.is_closed and kind is not GeneratorExit:
+            kind = holding.Interrupted  # Closing may have cut the work short, so a task only returns.
+        elif error is not None and holding.has_failed(error):
+            kind = Exception
             self._inner._note_error(error)
         self._leave(kind)
 

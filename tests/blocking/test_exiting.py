@@ -66,6 +66,23 @@ def stop_a_thread(url, name):
             raise SystemExit
 
 
+def stop_a_daemon_that_returns_early(url, name):
+    exiting, has_entered = quorate.blocking.connect(url), threading.Event()
+
+    def work():
+        with pytest.raises(quorate.ClientClosed), exiting.work_queue(name).take() as task:
+            has_entered.set()
+            wait_until(lambda: task.lost)
+            assert not exiting._thread._ended.wait(0.2)
+
+    worker = threading.Thread(target=work, daemon=True)
+    worker.start()
+    assert has_entered.wait(GUARD_S)
+    with pytest.raises(SystemExit), exiting:
+        raise SystemExit
+    worker.join()
+
+
 def stop_a_coroutine(url, name):
     async def work(client, has_entered):
         async with await client.work_queue(name).take(), client.lock("exiting task"):
@@ -82,8 +99,8 @@ def stop_a_coroutine(url, name):
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("stop", [stop_a_thread, stop_a_coroutine])
-def test_a_task_that_the_clients_end_interrupts_uses_no_attempt(node, client, stop):
+@pytest.mark.parametrize("stop", [stop_a_thread, stop_a_daemon_that_returns_early, stop_a_coroutine])
+def test_a_task_that_the_clients_end_interrupts_returns_to_its_queue(node, client, stop):
     jobs = client.work_queue(stop.__name__, attempts=1)
     jobs.submit("job")
     stop(node.url, stop.__name__)
