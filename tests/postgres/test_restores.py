@@ -156,10 +156,10 @@ def test_no_process_serves_while_a_backup_is_read_or_old_locks_last(cluster, ser
         client.map("users").put("saved", 1)
         done("snapshot", "save", str(backup), url=raft.url)
 
-    def fill_beside_a_process(*arguments):
+    def fill_beside_a_process(*arguments, **options):
         cluster.launch(0)
         cluster.wait_for_log(0, "is under way")
-        return fill(*arguments)
+        return fill(*arguments, **options)
 
     def sleep(seconds):
         waits.append(seconds)

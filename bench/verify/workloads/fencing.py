@@ -72,8 +72,10 @@ class FencingWorkload(Workload):
 
     def _guards(self, client: Openers) -> list[_Guard]:
         shop = Together(client, self.name)
-        data, spread = shop.map("data"), client.map(f"{self.name} map")
-        ordered = client.sorted_map(f"{self.name} sorted map", partitions=3)
+        data = shop.map("data")
+        # The methods of a recording client's own handles cannot be steps.
+        spread: Any = Openers.open(client, "map", f"{self.name} map")
+        ordered: Any = Openers.open(client, "sorted_map", f"{self.name} sorted map", partitions=3)
         return [
             _Guard("lock", "acquire", shop.lock("lock").acquire, data, "lock"),
             _Guard("semaphore", "acquire", shop.semaphore("permit").acquire, data, "permit"),
