@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextlib import asynccontextmanager
 from functools import partial
 from threading import get_ident
 from typing import Any, ClassVar, Final
 
 import trio
+from outcome import Outcome
 
 from quorate.primitives.wire.records import Answer
 from quorate.router import interrupts
@@ -43,6 +44,22 @@ _wait_task_rescheduled: Final = trio.lowlevel.wait_task_rescheduled
 Dial = Callable[[str], Awaitable[ByteLink]]
 """Connects to the node at ``host:port``; may be cancelled. Raises ``OSError``, and ``TimeoutError`` if
 nothing answers."""
+
+
+class _Woken(Outcome[None]):
+    """An outcome for any number of tasks. Creating one for each call would take a tenth of its time."""
+
+    def unwrap(self) -> None:
+        return None
+
+    def send(self, gen: Generator[Any, None, object]) -> Any:
+        return gen.send(None)
+
+    async def asend(self, agen: AsyncGenerator[Any, None]) -> Any:
+        return await agen.asend(None)
+
+
+_WOKEN: Final = _Woken()
 
 
 async def dial_tcp(address: str, credentials: Credentials | None = None) -> ByteLink:
@@ -148,7 +165,7 @@ class TrioDriver(ClientDriver):
         return call.unwrap()
 
     def _finish(self, waiting: Any, call: Call, /) -> None:
-        _reschedule(waiting)
+        _reschedule(waiting, _WOKEN)
 
     def _abort(self, call: Call) -> trio.lowlevel.Abort:
         del self._waiting[call]
