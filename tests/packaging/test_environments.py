@@ -65,7 +65,7 @@ def run(node, tmp_path):
         done = subprocess.run(
             [sys.executable, *(arguments or ["program.py"])],
             cwd=tmp_path,
-            env=environment(QUORATE_URL=node.url, PYTHONPATH=f"{CODE}:{tools}"),
+            env=environment(QUORATE_URL=node.url, PYTHONPATH=f"{tools}:{CODE}"),
             capture_output=True,
             text=True,
             timeout=GUARD_S,
@@ -77,7 +77,7 @@ def run(node, tmp_path):
 
 
 def test_the_client_works_under_debugpy(run):
-    arguments = ("-m", "debugpy", "--listen", f"127.0.0.1:{free_port()}", "program.py")
+    arguments = ("-m", "debugpy", "--listen", f"127.0.0.1:{free_port(1)}", "program.py")
     assert "the lock is connected" in run("debugpy", PROGRAM, *arguments)
 
 
