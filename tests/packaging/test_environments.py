@@ -95,7 +95,8 @@ def test_the_client_works_under_uwsgi_without_a_flag(run):
 
 
 def test_later_calls_stay_out_of_the_first_trace_when_threads_are_instrumented(run):
-    printed = run("opentelemetry-sdk opentelemetry-instrumentation-threading", TRACED)
+    # Beside the newest SDK, pip may otherwise choose a release that cannot be imported.
+    printed = run("opentelemetry-sdk opentelemetry-instrumentation-threading>=0.60b0", TRACED)
     assert printed.splitlines() == ["request", "counter add", "send"]
 
 
