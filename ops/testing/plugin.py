@@ -67,7 +67,8 @@ def quorate_url(quorate_cluster: Cluster, quorate_namespace: str) -> str:
 @pytest.fixture
 def quorate_client(quorate_cluster: Cluster, request: pytest.FixtureRequest) -> Any:
     """A client in the test's namespace: a quorate.Client in async tests, a quorate.blocking.Client in
-    others. In a fixture that is not async its calls block, but a test can await what the fixture returns."""
+    others. Its calls block in a fixture that is not async. A test may directly await that fixture's handle.
+    """
     client = request.node.stash[_CLIENT] = request.getfixturevalue(_client_fixture(request.node))
     return client
 

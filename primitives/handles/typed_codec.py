@@ -405,8 +405,7 @@ def _dumped(model: Any) -> Any:
 
 
 def _with_sorted_fields(value: Any, dump: Any) -> Any:
-    """Sorts the fields of the records in a model's dump, but no dict. Clients of 0.9.0 store models so, and
-    their transactions match only the same bytes."""
+    """Sorts the fields of the records in a model's dump, but no dict. That is the form that 0.9.0 stores."""
     if type(dump) not in (dict, list, tuple):
         return dump
     if _is_model(type(value)) and isinstance(value, sys.modules["pydantic"].RootModel):
