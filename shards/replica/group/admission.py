@@ -46,7 +46,7 @@ MACHINE_TYPE: Final[int] = MachineMachine.TYPE
 class attribute is slower to look up."""
 _REMOVED_WHEN_IDLE: Final = frozenset(type for type, machine in machines().items() if machine.IDLE_MS)
 ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
-"""Offset of the value in the answer to a query for an entry."""
+"""The offset of the value in the answer to a query that reads one stored value, such as a map's ``get``."""
 _SIZES_BYTES: Final = 6
 """In a batch, for each command: the lengths of its arguments (2 bytes) and of its body (4 bytes)."""
 NO_PRIMITIVE: Final = PrimitiveId(SlotId(1), Revision(0))
@@ -58,9 +58,12 @@ PRIMITIVES_KEPT_MAX: Final = 4096
 
 
 class PartitionTable:
-    """A node's view of the cluster's partitioning: the salt by which names hash to slots and keys to
-    partitions, and how many partitions each primitive has. It also has the cluster's level, and the versions
-    of users' machines that all nodes have."""
+    """The facts about the cluster that a leader needs to validate clients' requests.
+
+    These are the salt by which names hash to slots and keys to partitions, each primitive's number of
+    partitions, the feature level, the versions of users' state machines that all nodes have, and the errors
+    to give while the disk is full or a quota is reached.
+    """
 
     __slots__ = (
         "_counts",
@@ -96,6 +99,7 @@ class PartitionTable:
         self.salt = b""
         self.level = LEVEL
         self.machines: Mapping[str, frozenset[int]] = {}
+        """For each user's state machine, by name: the versions that all nodes can run."""
         self.full: Refused | None = None
         """The refusal of commands that take space, while the node or the group lacks disk space."""
         self.over: Mapping[PrimitiveId, Over] = {}
@@ -111,7 +115,8 @@ class PartitionTable:
         self._look_up: Final = look_up
         self._counts: dict[PrimitiveId, int] = {}
         self._last: PrimitiveId | None = None
-        """The latest primitive asked for: successive commands mostly go to the same one."""
+        """The primitive whose partitions :meth:`count` last returned. It is cached because successive
+        commands mostly go to the same primitive."""
         self._last_count = 0
 
     def count(self, primitive: PrimitiveId) -> int:
@@ -132,7 +137,9 @@ class PartitionTable:
 
 
 def check_command(data: bytes, request: Command, table: PartitionTable) -> None:
-    """Raises :class:`Refused` unless the command, encoded as ``data``, may be logged."""
+    """Validates a client's command before the leader logs it, and raises :class:`Refused` if it is malformed
+    or not permitted. ``data`` is the encoded ``request``. ``table`` has the facts that the check needs, such
+    as the feature level, the quotas and whether the disk is full."""
     operation = command(request.type, request.op)
     args, body = request.args, request.body
     size = COMMAND_HEADER_BYTES + 8 * len(request.exceptions) + len(body)
@@ -171,7 +178,9 @@ def _check_effects(request: Command, operation: Operation, table: PartitionTable
 
 
 def _check_transaction(request: Command, table: PartitionTable) -> None:
-    """Checks each call of a transaction as if it came alone."""
+    """Validates each step of the transaction ``request`` as if it were a separate call. Raises
+    :class:`Refused`, with the step's number, for the first step that is invalid or not allowed in this
+    transaction."""
     try:
         parts = decode_parts(request.body)
     except BadRecord as error:
@@ -195,9 +204,12 @@ def _check_transaction(request: Command, table: PartitionTable) -> None:
 
 
 def check_batch(data: bytes, request: CommandBatch, table: PartitionTable) -> None:
-    """Raises :class:`Refused` unless all commands of a batch may be logged. The code is BAD_REQUEST, upon
-    which the client resends the commands one by one. Any other code applies to every command, so it is used
-    only if all commands are refused for lack of space."""
+    """Validates a client's batch of commands, encoded as ``data``, before the leader logs it.
+
+    If any command is invalid, raises :class:`Refused` with the code BAD_REQUEST. The client then resends the
+    commands one by one, so that each gets its own answer. A client applies any other code to every command,
+    so another code is used only if all commands are refused for lack of space.
+    """
     operation = command(request.type, request.op)
     args, bodies = request.args, request.bodies
     count = len(bodies)
@@ -237,7 +249,8 @@ def check_batch(data: bytes, request: CommandBatch, table: PartitionTable) -> No
 
 
 def check_query(data: bytes, request: Query, table: PartitionTable) -> None:
-    """Raises :class:`Refused` unless the query may be answered."""
+    """Validates a client's query, encoded as ``data``. Raises :class:`Refused` if it is malformed, or if it
+    looks up a primitive's name in a slot that the name does not hash to."""
     operation = query(request.type, request.op)
     args, body = request.args, request.body
     try:
@@ -250,7 +263,7 @@ def check_query(data: bytes, request: Query, table: PartitionTable) -> None:
 
 
 def check_register(request: Register) -> None:
-    """Raises :class:`Refused` unless the session may be registered."""
+    """Raises :class:`Refused` if a session asks to register with a timeout outside the permitted range."""
     if not SESSION_TIMEOUT_MS_MIN <= request.timeout_ms <= SESSION_TIMEOUT_MS_MAX:
         expected = f"{SESSION_TIMEOUT_MS_MIN} to {SESSION_TIMEOUT_MS_MAX}"
         raise Refused(Code.BAD_REQUEST, f"REGISTER: timeout is {request.timeout_ms} ms; expected {expected}")
@@ -262,23 +275,29 @@ def _refusal_of_space(request: Command | CommandBatch, table: PartitionTable) ->
     full = table.full
     # Session commands pass, because clients send NOOPs to use up the sequence numbers of refused commands.
     if full is not None and request.type != Type.SESSION:
-        # A client that is told to wait tries another node soon.
+        # Advise removing data only if that can help. With a code other than DISK_FULL, the client waits and
+        # soon tries another node.
         remedy = "" if table.is_severe or full.code != Code.DISK_FULL else f", or {MAKES_ROOM}"
         return Refused(full.code, full.text + remedy)
     return _refusal_of_quota(table.over.get(request.primitive), request.session_id)
 
 
 def _refusal_of_quota(over: Over | None, session_id: bytes) -> Refused | None:
-    """Returns the refusal if a quota forbids this session to store data; otherwise None."""
+    """Returns the error to give if a quota forbids this session to store data; otherwise None. ``over`` has
+    the errors for the quotas that the namespace has reached, or is None. A session that was opened with
+    ``quota_reserve`` may exceed a quota by a limited amount."""
     if over is None or over.storing is None or (over.has_reserve and session_id.endswith(RESERVE_MARK)):
         return None
     return Refused(over.storing.code, over.storing.text)
 
 
 def _takes_space(request: Command, operation: Operation, args: list[Any], table: PartitionTable) -> bool:
-    """Whether the command may store new data. CREATE does not if the name exists already. Creating a type
-    that holds no data, such as a lock, does not count either, because programs need such types to keep
-    working."""
+    """Whether the command may store new data, so that a full disk or a reached quota must refuse it.
+
+    A command that creates a primitive stores nothing new if the name exists already. Creating a primitive
+    that holds no data, such as a lock, does not count either, because programs need such primitives to keep
+    working.
+    """
     if request.type != Type.CATALOG or request.op != CatalogOp.CREATE:
         takes = operation.takes_space(args, request.body)
         return takes and (not _may_replace(operation, table) or _grows(request, operation, table))
@@ -287,8 +306,8 @@ def _takes_space(request: Command, operation: Operation, args: list[Any], table:
 
 def _may_replace(operation: Operation, table: PartitionTable) -> bool:
     """Whether this operation may overwrite an existing value although a quota is reached or the disk is full.
-    Overwriting still grows the log and the history, so a full disk permits only the operations that programs
-    need to keep working."""
+    Overwriting still grows the log and the history of changes, so a full disk permits only the operations
+    that programs need to keep working."""
     if not operation.replaces or (table.full is not None and table.is_severe):
         return False
     return table.full is None or operation.space == Space.NEEDED
@@ -337,21 +356,24 @@ def _check_new_name(request: Command, table: PartitionTable) -> None:
 
 
 def _exists(slot: int, args: list[Any], table: PartitionTable) -> bool:
-    """Whether the primitive exists that a CREATE command with these arguments names."""
+    """Whether the primitive that a command wants to create exists already in ``slot``. ``args`` are the
+    command's arguments, which begin with the namespace and the name."""
     return table.exists is not None and table.exists(slot, args[0], args[1])
 
 
 def _check_slot(slot: int, args: list[Any], salt: bytes) -> None:
-    """Refuses to create a primitive in a slot other than the one that its name hashes to, because no client
-    would find it there."""
+    """Raises :class:`Refused` if a request addresses a primitive's name in a slot that the name does not hash
+    to. No client would find a primitive that was created there. ``args`` begin with the namespace and the
+    name."""
     right = slot_of_name(salt, args[0], args[1])
     if slot != right:
         raise Refused(Code.BAD_REQUEST, f"slot is {slot}; expected {right}, to which the name hashes")
 
 
 def check_machine(name: str, version: int, table: PartitionTable) -> None:
-    """Refuses a user's state machine, or a version of it, unless all nodes have it. A node that lacks the
-    code would have to stop when it applies the command."""
+    """Raises :class:`Refused` unless all nodes have this version of the user's state machine ``name``. With
+    ``version`` 0, any version that all nodes share will do. A node that lacks the code would have to stop
+    when it applies a command for that state machine."""
     versions = table.machines.get(name, frozenset())
     if name and not (version in versions if version else versions):
         what = f"version {version} of the machine {name}" if version else f"the machine {name}"
@@ -362,7 +384,8 @@ def check_machine(name: str, version: int, table: PartitionTable) -> None:
 def _check_partition(
     request: Command | CommandBatch, operation: Operation, args: list[Any], table: PartitionTable
 ) -> None:
-    """Refuses a key in the wrong partition, where no client could read or remove it."""
+    """Raises :class:`Refused` if a key in the command's arguments ``args`` does not hash to the partition
+    that the command addresses. No client could read or remove a key that was stored there."""
     partitions = table.count(request.primitive)
     if partitions <= 1:
         return

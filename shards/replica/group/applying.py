@@ -48,22 +48,25 @@ CUT_MIN: Final = 64
 """The log is cut only if this removes more than this many entries, or more than ``log_tail_entries`` if that
 is smaller. A log with too many bytes is cut in any case."""
 SIZES_MAX: Final = 4096
+"""The most flushes for which :class:`LogCut` remembers the size of the log."""
 ENTRY_COST: Final = 64
 """The least cost of applying an entry, counted as bytes of commands."""
 ENTRY_COST_MAX: Final = 8192
 """The most bytes of an entry that count towards the cost of applying it, because large values are cheap to
 apply."""
 TIMER_ROW_COST: Final = 32
-"""The cost of each row that a timer writes: a record of a few bytes may fire a thousand timers."""
+"""The cost, counted as bytes of commands, of each row that an expired timer writes. It is counted because a
+record of a few bytes may fire a thousand timers."""
 _LOST: Final = encode_answer(Code.LOST, 0)
 _SESSION_LOST: Final = encode_answer(Code.SESSION_LOST, 0)
 
 
 class StateOpener(Protocol):
-    """Opens the states of groups from the store."""
+    """Loads a group's state from the store into an applier, when that state is first needed."""
 
     def open_state(self, group: GroupId, epoch: int) -> Applier:
-        """The state of a group, as written so far."""
+        """Returns an applier with the group's state as it was last flushed. ``epoch`` selects one of the
+        store's numbered copies of the group's state; each incoming snapshot fills a new copy."""
 
 
 class Applying:
@@ -110,10 +113,12 @@ class Applying:
         opener: StateOpener | None = None,
         levels: Levels | None = None,
     ) -> None:
-        """``applier`` is the group's state. If it is None, ``opener`` loads the state on first use."""
+        """Starts applying after the applied index in ``stored``. ``applier`` is the group's state. If it is
+        None, ``opener`` loads the state on first use. ``leases`` is told when sessions begin and end.
+        ``levels`` is the node's view of the cluster's feature level."""
         self._levels: Final = levels or Levels()
         self.is_unsure = False
-        """Whether entries wait until the cluster's level is certain; see
+        """Whether applying is paused until group 0 confirms the cluster's feature level; see
         ``shards/engine/jobs/level_checks.py``."""
         self.asks_level = False
         """Whether this node still has to ask for the cluster's current feature level."""
@@ -127,11 +132,12 @@ class Applying:
         self.flushed_bytes = 0
         """``applied_bytes`` when the state was last written."""
         self.changes = 0
-        """Entries applied since the start, without those that only ask for a state hash of this leader."""
+        """How many entries that may have changed the state were applied since the start. An entry does not
+        count if this leader proposed it only to make the replicas hash their state."""
         self.firing = False
-        """Whether this leader has proposed a FIRE record that is not applied yet."""
+        """Whether this leader has proposed a record that fires expired timers, and has not applied it yet."""
         self.has_moved = False
-        """Whether a step of moving slots was applied. The engine resets it."""
+        """Whether a step of a slot move was applied since the engine last reset this flag."""
         self._group: Final[GroupId] = stored.identity.group
         self._epoch: Final = stored.epoch
         self.opened: Applier | None = applier
@@ -148,11 +154,14 @@ class Applying:
         ``_flushed <= applied``, and the log is never cut beyond ``_flushed``."""
         self._to_apply: list[Entry] = []
         self.taken_cost = 0
-        """The cost of all entries that were queued since the queue was last empty."""
+        """The estimated work, in bytes, of applying all entries that were queued since the queue was last
+        empty."""
         self._committed_us = 0
         """When the first entry that waits was committed."""
         self._events: list[tuple[bytes, bytes, bytes]] = []
         self._hash_due: list[tuple[bytes, int]] = []
+        """The applied requests to hash the state, as (encoded request, revision). Hashing starts after the
+        next flush, and no entry is applied until then."""
         self._wants_flush = False
         """Whether the state must be written before anything else is applied."""
         self._hash_jobs: list[HashJob] = []
@@ -191,13 +200,13 @@ class Applying:
 
     @property
     def deadline_ms(self) -> int | None:
-        """The log time at which the next timer is due, see :attr:`Applier.next_deadline_ms`. On a follower
-        whose state was never in memory it is None."""
+        """The log time at which the group's next timer, such as a key's time to live, expires. None if there
+        is no timer, or if this follower has never loaded its state into memory."""
         return self._deadline_ms if self.opened is None else self.opened.next_deadline_ms
 
     @property
     def revision(self) -> int:
-        """The group's revision. The state is not opened for this."""
+        """The group's revision. Reading it does not load the group's state into memory."""
         if self.opened is not None:
             return self.opened.revision
         if self._revision is None:
@@ -205,8 +214,8 @@ class Applying:
         return self._revision
 
     def summary(self) -> tuple[int, int, int]:
-        """The revision, the number of sessions, and the bytes of state in memory. A state without sessions is
-        not opened for this."""
+        """Returns (the group's revision, its number of sessions, the bytes of its state that are in memory).
+        The state is loaded into memory for this only if it has sessions."""
         if self.opened is None and not has_sessions(self._store.state(self._group, self._epoch)):
             return self.revision, 0, 0
         applier = self.applier
@@ -214,7 +223,8 @@ class Applying:
 
     @property
     def overlay_bytes(self) -> int:
-        """The approximate size of the next flush."""
+        """The approximate size of the rows that were changed in memory, and that the next flush will
+        write."""
         return 0 if self.opened is None else self.opened.overlay_bytes
 
     @property
@@ -232,11 +242,13 @@ class Applying:
 
     @property
     def may_apply(self) -> bool:
-        """Whether committed entries wait, and neither a state hash nor a flush holds them back."""
+        """Whether committed entries are queued and can be applied now. They cannot while the state must first
+        be flushed, or while the cluster's feature level must first be confirmed."""
         return bool(self._to_apply) and not (self._hash_due or self._wants_flush or self.is_unsure)
 
     def take(self, committed: Sequence[Entry], now_us: int = 0) -> None:
-        """Queues newly committed entries, in log order."""
+        """Queues newly committed entries for :meth:`apply`. They must come in log order. ``now_us`` is
+        recorded as their commit time, for latency metrics."""
         if not self._to_apply:
             self._committed_us, self.taken_cost = now_us, 0
         for entry in committed:
@@ -245,7 +257,7 @@ class Applying:
 
     def apply(self, now_ms: int, led_term: Term, outbox: Outbox, budget: int) -> Membership | None:
         """Applies queued entries until about ``budget`` bytes of work are done. Stops early if an entry needs
-        the state to be flushed, for a state hash or a slot move.
+        the state to be flushed: a request to hash the state, or a step of a slot move.
 
         ``led_term`` is the term in which this replica leads, or 0. Returns the new membership if an entry
         changes it.
@@ -305,8 +317,9 @@ class Applying:
         self.is_unsure = self.asks_level = False
 
     def _start_leases(self, now_ms: int, led_term: Term) -> None:
-        """Starts the leases of sessions that came with slots from another group. A new leader starts all
-        leases by itself."""
+        """On a leader, starts the leases of the sessions that a slot move has just brought from another
+        group. ``led_term`` is the term in which this replica leads, or 0. A follower starts no lease, because
+        it will start all leases if it is elected."""
         if led_term:
             for number, _, timeout_ms in self.applier.arrived:
                 self._leases.registered(now_ms, number, timeout_ms)
@@ -358,7 +371,9 @@ class Applying:
                     self._applied_own(record, answer, now_ms)
         if applied.deferred or applied.ended:
             self._resolve(applied, outbox, is_own=proposed is not None)
-        if undelivered.grants and proposed is not None:  # Last: a retry may share the entry with its grant.
+        # This comes after ``_resolve``, because one entry may both take a queue element for a command and
+        # contain that command's retry.
+        if undelivered.grants and proposed is not None:
             undelivered.answered(self.applier, proposed.records, origins)
         if undelivered.postponed:
             undelivered.check(undelivered.postponed)
@@ -410,7 +425,8 @@ class Applying:
         return events
 
     def lose(self, origins: Sequence[Origin], outbox: Outbox) -> None:
-        """Answers that this replica cannot tell whether the requests took effect."""
+        """Answers each request in ``origins`` with the code ``LOST``, which tells the client that the request
+        may or may not have taken effect."""
         for origin in origins:
             outbox.answer(origin, _LOST)
 
@@ -418,8 +434,8 @@ class Applying:
 
     @property
     def must_flush(self) -> bool:
-        """Whether the state must be written before anything else is applied: for a state hash, or for slots
-        that move."""
+        """Whether the state must be flushed before another entry is applied. Hashing the state and moving
+        slots need that, because they work on the rows in the store."""
         return bool(self._hash_due) or self._wants_flush
 
     def flush_soon(self) -> None:
@@ -428,17 +444,18 @@ class Applying:
 
     @property
     def flushed_index(self) -> Index:
-        """The last entry whose effects are written."""
+        """The index of the last log entry whose changes to the state have been flushed to the store."""
         return self._flushed
 
     @property
     def is_dirty(self) -> bool:
-        """Whether some applied state is not written."""
+        """Whether any log entry was applied since the state was last flushed to the store."""
         return self.applied != self._flushed
 
     def flush(self, batch: Batch, membership: Membership) -> None:
-        """Writes the applied state into ``batch``, with the applied index and the membership as of it. If the
-        last entries did not need the state, it may not be in memory, and has not changed."""
+        """Adds the rows that have changed in memory to ``batch``, together with the applied index and
+        ``membership``, the group's voters and learners at that index. If the state is not loaded, no row has
+        changed, and only the index and the membership are written."""
         if self.opened is not None:
             self.opened.flush(StateSink(batch, self._group, self._epoch))
         batch.applied(self._group, self.applied, membership)
@@ -456,41 +473,45 @@ class Applying:
     # --- State hashes -------------------------------------------------------------------------------
 
     def begin_hashes(self) -> None:
-        """Starts the requested state hashes, on a snapshot of the state that was just written."""
+        """Starts hashing a snapshot of the stored state, once for each applied log record that asked for a
+        hash. The hashes show whether the replicas have equal states. Call this right after a flush."""
         if self._hash_due:
             snapshot = self._store.state_snapshot(self._group, self._epoch)
             jobs = [HashJob(nonce, revision, snapshot) for nonce, revision in self._hash_due]
-            if any(job.is_paced for job in jobs):  # The leader has given up its previous comparison.
+            # A new background hash means that the leader has given up its previous comparison of replicas.
+            if any(job.is_paced for job in jobs):
                 self._hash_jobs = [job for job in self._hash_jobs if not job.is_paced]
             self._hash_jobs.extend(jobs)
             self._hash_due = []
 
     def inherit(self, previous: Applying) -> None:
-        """Takes over the unfinished state hashes of ``previous``, which applied this group's entries until a
-        snapshot replaced its state."""
+        """Takes over the unfinished jobs that hash the group's state to compare replicas. ``previous`` is the
+        object that applied this group's entries until a snapshot replaced the replica's state."""
         self._hash_jobs.extend(previous._hash_jobs)
         previous._hash_jobs.clear()
 
     def next_hash(self) -> HashJob | None:
-        """Returns the state hash to work on next, or None. Hashes that a caller waits for come before
-        background hashes."""
+        """Returns the job that should next continue hashing the group's state, or None if there is no job.
+        Jobs that a caller waits for come before background comparisons of the replicas."""
         for job in self._hash_jobs:
             if not job.is_paced:
                 return job
         return self._hash_jobs[0] if self._hash_jobs else None
 
     def end_hash(self, job: HashJob) -> None:
-        """Removes a finished state hash from the queue of hashes to compute."""
+        """Removes ``job``, which has finished hashing the group's state, from the queue of such jobs."""
         self._hash_jobs.remove(job)
 
     @property
     def is_hashing(self) -> bool:
-        """Whether a state hash that a caller waits for is being computed."""
+        """Whether the group's state is being hashed for a caller that waits, such as
+        ``quorate status --hashes``. Background comparisons of the replicas do not count."""
         return any(not job.is_paced for job in self._hash_jobs)
 
 
 class StateSink:
-    """Writes an applier's rows into a batch, under the group and its state epoch."""
+    """Receives the rows that an applier flushes, and adds them to a batch of writes for the store. Each write
+    is addressed to one group, and to the number (epoch) of the store's current copy of that group's state."""
 
     __slots__ = ("_batch", "_epoch", "_group")
 
@@ -535,9 +556,13 @@ class LogCut:
         """For each flush of the state: the applied index, and the total bytes of entries applied by then."""
 
     def cut(self, batch: Batch, settings: EngineSettings, needed: Index | None) -> None:
-        """Adds the deletion of unneeded log entries to ``batch``, which may also contain the latest flush.
-        ``needed`` is given on a leader: the last entry that all connected followers have, or will have from a
-        snapshot."""
+        """Adds the deletion of old log entries to ``batch``, if the flushed state already contains their
+        changes. That flush may be in the same batch.
+
+        On a leader, ``needed`` is the last index that all connected followers have, or will have from a
+        snapshot. Later entries are kept, up to ``settings.log_held_bytes``. On a follower, ``needed`` is
+        None.
+        """
         written, total = self._applying.flushed_index, self._applying.flushed_bytes
         sizes = self._sizes
         if (not sizes or sizes[-1][0] != written) and len(sizes) < SIZES_MAX:
@@ -555,8 +580,9 @@ class LogCut:
         batch.cut_log(self._group, Index(index), self._log.term(Index(index)))
 
     def _index_at(self, total: int) -> int:
-        """The latest log index at which the state was flushed and at most ``total`` bytes of entries had been
-        applied in all; 0 if none is known."""
+        """Converts a position in the log from bytes to an index. ``total`` counts the bytes of entries
+        applied since this replica started. Returns the applied index of the last flush at or before that
+        position; 0 if no such flush is known."""
         latest = 0
         for index, applied_bytes in self._sizes:
             if applied_bytes > total:

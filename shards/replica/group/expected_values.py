@@ -45,8 +45,9 @@ unchanged."""
 
 
 class _Expecting(NamedTuple):
-    """Describes how to find an operation's expected value, which begins the command's body, and the stored
-    value to compare it with."""
+    """Describes an operation, such as compare-and-set, that takes effect only if the stored value equals an
+    expected value. It tells how much of the command's body is the expected value, and which query reads the
+    stored value."""
 
     get: int
     """The query that returns the stored value."""
@@ -96,8 +97,11 @@ def _expects(part: Part) -> bool:
 
 
 class ExpectedValues:
-    """Rewrites the expected values in one round's commands to the stored encoding, before the commands are
-    logged."""
+    """Prepares one round's compare-and-set and similar commands before the leader logs them.
+
+    State machines compare bytes, but equal dicts have different bytes if their keys are in another order. So
+    if a command's expected value equals the stored value, this class puts the stored bytes into the command.
+    """
 
     __slots__ = ("_applier", "_left")
 
@@ -106,8 +110,9 @@ class ExpectedValues:
         self._left = COMPARED_BYTES_A_ROUND
 
     def prepare(self, data: bytes, record: Record) -> tuple[bytes, Record]:
-        """Replaces each expected value in a record with the stored bytes, if both decode to equal values.
-        Returns the resulting record, both encoded and decoded."""
+        """If ``record`` has a compare-and-set or similar command whose expected value equals the stored value
+        but is encoded differently, substitutes the stored bytes, so that the bytewise comparison succeeds.
+        ``data`` is the encoded ``record``. Returns the record to log, as (encoded, decoded)."""
         if isinstance(record, Command):
             args, bodies = [record.args], [record.body]
         elif isinstance(record, CommandBatch):
@@ -127,8 +132,9 @@ class ExpectedValues:
         return data, decode_record(data)
 
     def _transaction(self, asked: Command) -> bytes:
-        """Returns a transaction's body, with each call's expected value replaced by the stored bytes if both
-        values are equal."""
+        """Returns the body to log for the transaction ``asked``. If a step, such as compare-and-set, expects
+        a value that equals the stored value but is encoded differently, the step gets the stored bytes, so
+        that the bytewise comparison succeeds."""
         parts = _parts_of(asked)
         for at, part in enumerate(parts):
             if _expects(part):
@@ -142,9 +148,13 @@ class ExpectedValues:
     def _stored(
         self, asked: Command | CommandBatch, args: list[Any], body: bytes, written: bytes | None = None
     ) -> bytes:
-        """Returns a command's body, with its expected value replaced by the stored bytes if both values are
-        equal. ``written`` is the value that earlier calls of the same transaction will have stored, if
-        any."""
+        """Returns the body to log for a command such as compare-and-set. If its expected value equals the
+        stored value but is encoded differently, the stored bytes replace it, so that the bytewise comparison
+        succeeds.
+
+        ``args`` and ``body`` belong to ``asked``, or to one command of that batch. ``written`` is the value
+        that earlier steps of the same transaction will have stored, if any.
+        """
         get, keys, length_at = _EXPECTING[asked.type << 8 | asked.op]
         length = len(body)
         if length_at:
@@ -160,7 +170,9 @@ class ExpectedValues:
         return stored + body[length:] if equals(stored, expected) else body
 
     def _read(self, asked: Command | CommandBatch, get: int, args: list[Any]) -> bytes:
-        """Returns the stored value that the query ``get`` finds; empty if there is none."""
+        """Reads a value from the partition that the command ``asked`` addresses, by running the query with
+        the operation number ``get`` and the arguments ``args``. Returns the encoded value; empty if there is
+        none."""
         answer = self._applier.query(
             Query(
                 asked.slot,

@@ -42,7 +42,8 @@ DRIFT_DIVISOR: Final = 50
 
 
 class ReadDecision(Enum):
-    """Whether a replica can answer a waiting follower read from its own state, or else why it cannot."""
+    """Whether a replica's own state is fresh enough to answer a sequential, causal or stale read, or else why
+    it is not."""
 
     SERVE = "serve"
     BEHIND = "behind"
@@ -52,7 +53,8 @@ class ReadDecision(Enum):
 
 
 class WaitingQuery(NamedTuple):
-    """A query, and when it arrived."""
+    """A read that waits until this replica's state is fresh enough, with its reply address and arrival
+    time."""
 
     origin: Origin
     query: Query
@@ -66,7 +68,8 @@ class _ProvenState(NamedTuple):
 
 
 class FollowerReads:
-    """The follower reads of one replica, and how fresh its state is known to be."""
+    """Queues the reads that any replica may answer (sequential, causal or stale reads) until this replica's
+    state is fresh enough for them, and tracks how fresh that state is known to be."""
 
     __slots__ = (
         "_new",
@@ -105,8 +108,8 @@ class FollowerReads:
         self._number = number
 
     def add(self, origin: Origin, query: Query) -> bool:
-        """Queues a follower read that arrived in this round. Returns False, without queuing it, if too many
-        reads wait."""
+        """Queues a sequential, causal or stale read until this replica's state is fresh enough for it.
+        Returns False, without queuing it, if too many reads wait."""
         if len(self._new) + len(self._waiting) >= WAITING_MAX:
             return False
         self._new.append((origin, query))
@@ -121,17 +124,21 @@ class FollowerReads:
         return origins
 
     def put_back(self, pending: WaitingQuery) -> None:
-        """Requeues a query that :meth:`due` yielded and the caller did not answer. Call it before :meth:`due`
-        yields the next one."""
+        """Requeues a read that :meth:`due` yielded but that the caller has no capacity to answer in this
+        round. Call it before taking the next read from :meth:`due`, so that the reads keep their order."""
         self._waiting.append(pending)
         self.has_left = True
 
     def due(
         self, now_ms: int, applied: Index, revision: int, *, leads: bool
     ) -> Iterator[tuple[WaitingQuery, ReadDecision]]:
-        """Yields the queries that can be answered now, and those to refuse because they waited too long. On a
-        leader, a query for a revision that is not applied yet is yielded at once as ``BEHIND``, and the
-        caller answers it after a ReadIndex round."""
+        """Removes and yields the waiting reads that the local state is now fresh enough for, and the reads to
+        refuse because they waited too long. ``applied`` and ``revision`` are this replica's applied index and
+        revision.
+
+        If this replica ``leads``, a read that demands a higher revision does not wait. It is yielded at once
+        with the decision ``BEHIND``, and the caller serves it as a linearizable read.
+        """
         self._take_proofs(applied)
         self.has_left = False
         waiting = [*self._waiting, *(WaitingQuery(origin, query, now_ms) for origin, query in self._new)]
@@ -161,8 +168,9 @@ class FollowerReads:
     # --- Rounds -------------------------------------------------------------------------------------
 
     def begin(self, now_ms: int) -> int | None:
-        """Starts a request for the leader's commit index, if a stale read needs one and no recent request is
-        pending. Returns the number for the caller to send, or None."""
+        """Decides whether to ask the leader for its commit index now, by which this replica proves how fresh
+        its state is. Returns the number of the new request, which the caller must send. Returns None if no
+        read with a staleness bound waits, or if a recent request is still unanswered."""
         rounds = self._rounds
         if rounds and now_ms < rounds[self._number] + int(ROUND_MS * self.patience):
             return None

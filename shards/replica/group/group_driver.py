@@ -75,17 +75,23 @@ class GroupDriver:
         opener: StateOpener | None = None,
         levels: Levels | None = None,
     ) -> None:
-        """``applier`` is the group's state. If it is None, ``opener`` loads the state on first use.
+        """Sets up the replica that ``stored`` describes, on ``node``. ``replica`` is its Raft or NOPaxos
+        instance, and ``nodes`` has the node of each of the group's replicas. ``applier`` is the group's
+        state. If it is None, ``opener`` loads the state on first use.
 
         ``previous`` is the driver whose state a snapshot has replaced; its waiting reads continue here. All
-        groups of a node share ``timers`` (see :class:`TimerScheduler`) and ``levels``.
+        groups of a node share ``timers``, by which they take turns in firing expired timers, and ``levels``,
+        the node's view of the feature level.
         """
         self.group: Final[GroupId] = stored.identity.group
         self.epoch: Final = stored.epoch
+        """The number of the store's copy of the group's state that this replica uses."""
         self.replica: Final = replica
         self.leadership: Final = Leadership(replica, nodes)
         self.leases: Final = LeaderLeases()
         self.preferred_until_ms = 0
+        """Until this time, a replica that knows no leader stands for election without waiting for a
+        timeout."""
         self.reads_need_sync = False
         """Whether linearizable reads must wait for a sync of the store; see
         ``EngineSettings.shares_store``."""
@@ -123,9 +129,9 @@ class GroupDriver:
         self._timers: Final = timers or TimerScheduler()
         self._levels: Final = levels or Levels()
         self._timer_limit = TIMERS_AT_FIRST
-        """How many timers the next FIRE record may fire."""
+        """How many expired timers the leader may fire with its next log record."""
         self._has_due_timers = False
-        """Whether the last FIRE record left timers that had expired."""
+        """Whether expired timers were left over when the last record that fires timers was applied."""
         self._just_got_entries = False
         """Whether the last message brought a leader's entries, and no tick has passed since."""
 
@@ -176,7 +182,8 @@ class GroupDriver:
         return replica.has_work or self.applying.may_apply
 
     def tick(self, now_ms: int, number: int) -> None:
-        """Advances the replica's timeouts by one tick. The node numbers its ticks."""
+        """Advances the replica's election and heartbeat timeouts by one tick. ``number`` is the node's count
+        of ticks, which is the same for all of its groups."""
         if self.is_halted or self.is_sidelined:
             return
         replica, self._just_got_entries = self.replica, False
@@ -189,15 +196,16 @@ class GroupDriver:
         replica.tick(number)
 
     def paused(self, now_ms: int, gap_ms: int) -> None:
-        """Handles a pause of the process, in which clients could not renew their leases."""
+        """Extends the sessions' leases after this node's process was suspended for ``gap_ms``, because
+        clients could not renew them in that time."""
         self.leases.paused(gap_ms)
         if gap_ms >= OUTAGE_MS:
             self._uptime.resumed(now_ms)
 
     def peer_down(self, node: NodeId, present: Container[NodeId]) -> bool:
         """Handles the loss of the connection to ``node``. Returns whether this group has work to do as a
-        result. A quiesced group has work only if its leader was on that node, or if too few of its replicas
-        are on the nodes in ``present``."""
+        result. ``present`` has the nodes that are still up. A quiesced group has work only if its leader was
+        on the lost node, or if this replica leads and too few replicas are still up."""
         for replica, replica_node in self.leadership.nodes.items():
             if replica_node == node:
                 self.replica.unreachable(replica)
@@ -210,7 +218,7 @@ class GroupDriver:
 
     def peer_up(self, node: NodeId) -> bool:
         """Handles a new connection to ``node``. Returns whether this replica leads and the group has a
-        replica on that node. That replica may not know the leader yet."""
+        replica on that node. The leader must then contact that replica, which may not know the leader yet."""
         if self.replica.role == Role.LEADER:
             for replica, replica_node in self.leadership.nodes.items():
                 if replica_node == node:
@@ -219,9 +227,10 @@ class GroupDriver:
         return False
 
     def peer_silent(self, node: NodeId, present: Container[NodeId]) -> bool:
-        """Handles the silence of a node that is still connected. Returns whether this group must wake: its
-        leader was there, or too few of its replicas are ``present``. A group that is awake notices the
-        silence by its own timeouts."""
+        """Handles a node that is still connected but has stopped sending. ``present`` has the nodes that are
+        still up. Returns whether this quiesced group must wake: its leader was on the silent node, or this
+        replica leads and too few replicas are still up. A group that is awake notices the silence by its own
+        timeouts."""
         if not self.is_quiesced or not self.replica.has_leader:
             return False
         if self.leads:
@@ -260,7 +269,8 @@ class GroupDriver:
         """Proposes the queued records, and puts the consensus protocol's writes into ``batch`` and its
         messages into ``outbox``. Returns the work that must wait for the batch's sync, if any.
 
-        ``stalled``: the store holds back earlier writes, so nothing may be read from it.
+        ``stalled`` means that the store has not yet accepted an earlier batch. The store's contents are then
+        out of date, so work that reads them is postponed.
         """
         if self.is_halted:
             return None
@@ -330,7 +340,8 @@ class GroupDriver:
                     outbox.peer(proof.node, Priority.LOG, encode_read_reply(self.group, proof.number, index))
 
     def _note_timed(self, entries: Sequence[Entry]) -> None:
-        """Remembers the last of these entries that carries a log time."""
+        """Remembers the term and index of the last of these new log entries that carries a log time. They are
+        saved with the group's log time, to check after a restart that the saved time belongs to this log."""
         for at in range(len(entries) - 1, -1, -1):  # Compiled code calls reversed() through Python.
             entry = entries[at]
             if entry.kind == EntryKind.NORMAL:
@@ -341,10 +352,11 @@ class GroupDriver:
             self._last_timed = None
 
     def note_time(self, now_ms: int) -> None:
-        """Saves the group's log time for the next start of this node.
+        """Saves the group's current log time, so that it continues from there after this node restarts.
 
-        The whole log must be in the store, which is true once this replica has applied all of it. A replica
-        that waits for a leader may have unwritten entries.
+        Call this only when the replica's whole log is in the store, because the method reads the log's end
+        from there. That is true once the replica has applied all entries. A replica that waits for a leader
+        may have unwritten entries.
         """
         if self.leadership.term:
             time_ms = self._log_time.now_ms(now_ms)
@@ -435,7 +447,8 @@ class GroupDriver:
         # A previous leader froze these slots. Requests wait until the move's outcome is known.
         for move, frozen in self.applier.slots.frozen.items():
             self.intake.hold(move, frozen.slots, outbox)
-            self.applying.has_moved = True  # The engine looks at the move.
+            # This makes the engine continue the move.
+            self.applying.has_moved = True
         self.preferred_until_ms = 0
 
     def _leadership_lost(self, outbox: Outbox) -> None:
@@ -478,8 +491,8 @@ class GroupDriver:
         )
 
     def has_more(self, now_ms: int) -> bool:
-        """Whether the group needs another round although nothing new arrives. For example, one Ready hands
-        out only a limited number of committed entries."""
+        """Whether the group needs another round even if no message or request arrives. For example, a round
+        applies only a limited number of committed entries, and leaves the rest."""
         if self.replica.commit > self.applying.applied and not self.applying.is_unsure:
             return True
         if self.replica.role == Role.CANDIDATE and self.replica.has_ready:
@@ -524,8 +537,8 @@ class GroupDriver:
         )
 
     def may_quiesce(self, present: Container[NodeId]) -> bool:
-        """Whether an idle group needs no ticks until something happens. ``present``: the nodes that are
-        up."""
+        """Whether this idle group may quiesce, so that it gets no more ticks or heartbeats until it is woken.
+        ``present`` has the nodes that are up."""
         missing = [member for member, node in self.leadership.nodes.items() if node not in present]
         return self.replica.may_quiesce(missing) and not self.is_halted
 
@@ -557,8 +570,8 @@ class GroupDriver:
         return due_ms
 
     def apply(self, now_ms: int, outbox: Outbox, budget: int) -> bool:
-        """Applies about ``budget`` bytes of committed entries, and stops early after an entry that asks for a
-        state hash. Returns whether an entry has changed the group's membership."""
+        """Applies about ``budget`` bytes of committed entries, and stops early after an entry that asks the
+        replicas to hash their state. Returns whether an entry has changed the group's membership."""
         was_firing = self.applying.firing
         membership = self.applying.apply(now_ms, self.leadership.term, outbox, budget)
         if was_firing and not self.applying.firing:
@@ -580,15 +593,17 @@ class GroupDriver:
         self.applying.flush(batch, self.replica.membership)
 
     def cut_log(self, batch: Batch, settings: EngineSettings, connected: Container[NodeId]) -> None:
-        """Cuts from the log, in ``batch``, the entries whose effects are written and that no connected
-        replica needs."""
+        """Compacts the log: adds to ``batch`` the deletion of old entries whose changes are in the flushed
+        state. Within the limits in ``settings``, a leader keeps the entries that replicas on the
+        ``connected`` nodes still need."""
         if not self.is_halted:
             others = [member for member, node in self.leadership.nodes.items() if node in connected]
             unneeded = self.replica.unneeded_by(others) if self.leadership.term else None
             self._log_cut.cut(batch, settings, unneeded)
 
     def serve(self, now_ms: int, outbox: Outbox) -> None:
-        """Answers a bounded part of the reads that are due. The rest follows in later rounds."""
+        """Answers the waiting reads that this replica's state is now fresh enough for, up to a limit on the
+        answers' size. The remaining reads follow in later rounds."""
         if self.reads.are_due:
             log_time = self._log_time
             leads = self.leadership.term == self.replica.term
@@ -596,8 +611,9 @@ class GroupDriver:
 
 
 class SyncWait:
-    """A group's work after the sync of a round: it sends these messages, and counts its own entries as
-    durable."""
+    """The work that a group must postpone until one round's writes are durable: sending consensus messages
+    that vouch for those writes, counting its own new entries towards a majority, and, on PostgreSQL,
+    answering linearizable reads."""
 
     __slots__ = ("driver", "last", "messages", "reads", "term")
 
@@ -615,10 +631,12 @@ class SyncWait:
         self.last: Final = last
         """The last entry that the group wrote in the round that is being synced; 0 if it wrote none."""
         self.reads = reads
-        """ReadIndex rounds that the sync confirms."""
+        """The ReadIndex rounds that count as confirmed only after the sync. On PostgreSQL, only a sync proves
+        that no other process has taken over."""
 
     def take_reads(self) -> SyncWait:
-        """Moves the ReadIndex rounds into a new :class:`SyncWait`, and returns that, so that the reads can be
-        released before the messages."""
+        """Splits off the linearizable reads that wait for this sync, and returns them as a new
+        :class:`SyncWait`. The caller can then release the reads earlier than the messages and entries, which
+        stay in this object."""
         reads, self.reads = self.reads, None
         return SyncWait(self.driver, (), Term(0), Index(0), reads)

@@ -25,6 +25,7 @@ class Groups:
         the next round."""
 
     def touch(self, driver: GroupDriver) -> None:
-        """Schedules a group for this round, or for the next one. Does nothing if its replica was replaced."""
+        """Marks a group as having work, so that the engine processes it in this round or, if its turn has
+        passed, in the next round. Does nothing if ``driver`` is no longer the group's current driver."""
         if self.all.get(driver.group) is driver:
             self.active[driver.group] = driver

@@ -43,13 +43,13 @@ class Nonce(NamedTuple):
 
     @property
     def is_paced(self) -> bool:
-        """Whether this is a background hash, which no caller waits for and which is computed at a limited
-        rate."""
+        """Whether this request to hash the state belongs to a background comparison of the replicas. No
+        caller waits for such a hash, so it is computed at a limited rate."""
         return self.number & PACED != 0
 
     def encode(self) -> bytes:
-        """Encodes this request for a state hash, for the ``nonce`` field of the log record that carries
-        it."""
+        """Encodes this request that all replicas hash their state. The bytes go into the ``nonce`` field of
+        the log record that carries the request."""
         asking = _ASKING.pack(self.node, self.boot_id, self.number)
         if self.rows_max == NO_LIMIT:
             return asking
@@ -57,8 +57,8 @@ class Nonce(NamedTuple):
 
 
 def decode_nonce(nonce: bytes) -> Nonce | None:
-    """Decodes a request for a state hash from the ``nonce`` field of the log record that carries it. Returns
-    None if the bytes have another format."""
+    """Decodes a request that all replicas hash their state, from the ``nonce`` field of the log record that
+    carries it. Returns None if the bytes have another format."""
     if len(nonce) < _ASKING.size:
         return None
     node, boot_id, number = _ASKING.unpack_from(nonce)
@@ -72,9 +72,11 @@ def decode_nonce(nonce: bytes) -> Nonce | None:
 
 
 class StateHash(NamedTuple):
-    """The hash of a replica's state at one entry. Equal revisions and digests mean equal state."""
+    """The hash of a replica's rows at one position in the log. If two replicas report the same revision and
+    digest, their hashed rows are equal."""
 
     nonce: bytes
+    """The encoded :class:`Nonce`: the request that this hash answers."""
     revision: int
     digest: bytes
     rows: int
@@ -83,7 +85,8 @@ class StateHash(NamedTuple):
 
 
 class HashJob:
-    """Hashes one snapshot of a group's rows."""
+    """Hashes a snapshot of a group's rows in small steps, to compare this replica's state with that of the
+    other replicas."""
 
     __slots__ = (
         "_bytes_left",
@@ -113,7 +116,8 @@ class HashJob:
         """The rows and bytes that the last call of :meth:`advance` hashed."""
 
     def advance(self) -> StateHash | None:
-        """Hashes another slice of rows. Returns the result once all are done."""
+        """Hashes the next few hundred rows of the group's state. Returns the finished hash after the last
+        requested row, and None until then."""
         update = self._hash.update
         self.slice_rows = self.slice_bytes = 0
         while self.slice_rows < ROWS_A_SLICE and self.slice_bytes < BYTES_A_SLICE:

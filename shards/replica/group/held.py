@@ -38,7 +38,8 @@ class HeldRequests:
 
     def __init__(self) -> None:
         self.slots: dict[int, int] = {}
-        """The slots whose requests wait, with the id of each slot's move. Do not change it."""
+        """Maps each slot whose requests are held back to the id of its move. Callers must not modify the
+        dict."""
         self._waiting: dict[int, deque[tuple[Origin, bytes]]] = {}
         """The held requests in order of arrival, by the id of their move."""
         self._count = 0
@@ -76,12 +77,13 @@ class HeldRequests:
         return waited
 
     def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
-        """Drops the held requests whose client connection has closed, as ``has_ended`` tells. Returns their
-        origins (reply addresses)."""
+        """Drops the requests that wait for a slot move and whose client connection has closed, as
+        ``has_ended`` tells. Returns their origins (reply addresses)."""
         dropped = drop_ended(self._waiting, has_ended)
         self._count -= len(dropped)
         return dropped
 
     def clear(self) -> list[tuple[Origin, bytes]]:
-        """Returns and forgets all requests, when the leadership is lost."""
+        """Removes all requests that wait for a slot move, and returns each as (origin, encoded request). Call
+        it when this replica stops leading."""
         return [request for move in list(self._waiting) for request in self.end(move)]

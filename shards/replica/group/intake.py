@@ -59,18 +59,23 @@ from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origi
 from quorate.shards.replica.messages.outbox import Outbox
 
 CHECKED_TABLES: Final = 64
-"""The approximate number of deduplication tables that one round checks for unsent replies. Each table may
-need a read from the store."""
+"""The approximate number of deduplication tables that one round checks for queue elements that could not be
+sent to their clients. Each table may need a read from the store."""
 _ONE_BY_ONE: Final = "the batch is refused, but a command of it was applied: send them one by one"
 
 
 def _cancel_fetching_answer(refused: Command) -> Command:
-    """Builds a CANCEL command to log in place of a refused command. The refused command is a retry, and the
-    CANCEL fetches the answer that the group has stored for the earlier attempt.
+    """Builds the command to log in place of a retry that validation has refused, although its first attempt
+    was applied. The client must still get the first attempt's answer.
 
-    The command itself must never be logged: an earlier record may drop the stored answer, and the command
-    would then run unchecked. A CANCEL returns a stored result only if it names the result's primitive. So
-    this CANCEL names the primitive only if the caller's right to it was checked."""
+    The substitute is a CANCEL with the same sequence number. A CANCEL changes no primitive, and like any
+    repeated sequence number it gets the answer from the deduplication table. The refused command itself must
+    never be logged: an earlier record may drop the stored answer, and the command would then run unchecked.
+
+    A CANCEL gets a stored result only if it names the primitive that produced the result. So this CANCEL
+    names the primitive only if access control has checked the caller's right to it. Otherwise it names an id
+    that no primitive has, and reveals no primitive's data.
+    """
     is_checked = refused.type > Type.SYSTEM and refused.primitive != CATALOG_ID
     return Command(
         session_id=refused.session_id,
@@ -107,7 +112,7 @@ class Intake:
     def __init__(
         self, group: GroupId, node: NodeId, leadership: Leadership, applying: Applying, reads: Reads
     ) -> None:
-        """``node`` is the node that this replica runs on."""
+        """Sets up the handling of incoming requests for the replica of ``group`` that runs on ``node``."""
         self._group: Final = group
         self._node: Final = node
         self._leadership: Final = leadership
@@ -129,8 +134,12 @@ class Intake:
     def submit(
         self, origin: Origin, data: bytes, outbox: Outbox, table: PartitionTable | None = None
     ) -> None:
-        """Takes a record for the log, or a query, and refuses at once what cannot be served here. With
-        ``table``, which is given for clients' requests, the request is validated first."""
+        """Accepts the encoded request ``data``: queues a write for the log, or a query as a read. If this
+        replica cannot serve the request, it answers ``origin`` with an error at once.
+
+        For a client's request, pass ``table``, the facts by which the request is validated, such as the
+        feature level and the quotas. Without ``table``, validation is skipped.
+        """
         if not self._leadership.leads and not is_follower_read(data):
             outbox.answer(origin, self._leadership.refusal())
             return
@@ -242,7 +251,8 @@ class Intake:
             outbox.answer(origin, encode_answer(Code.OVERLOADED, 0, text))
 
     def propose(self, data: bytes, record: Record, origin: Origin, outbox: Outbox) -> None:
-        """Queues a record for the next entry."""
+        """Queues a record for the next log entry, or answers that the group is overloaded if the queue is
+        full. ``data`` is the encoded form of ``record``, and ``origin`` gets the answer."""
         if self.proposals.is_full:
             text = with_hint(
                 "the group's queue of proposals is full", self.proposals.wait_ms(outbox.counts.round_us)
@@ -252,7 +262,9 @@ class Intake:
             self.proposals.add(data, record, origin)
 
     def use_stored_values(self) -> None:
-        """Replaces the values that queued commands expect with the stored bytes where both are equal."""
+        """Prepares the queued compare-and-set and similar commands for the log. If a command's expected value
+        equals the stored value but is encoded differently, the command gets the stored bytes, because state
+        machines compare bytes."""
         comparing = ExpectedValues(self._applier)
         self.proposals.replace(
             [(*comparing.prepare(data, record), origin) for data, record, origin in self.proposals]
@@ -273,7 +285,8 @@ class Intake:
         at ``nodes``.
 
         Drops their requests that wait for a partition to open or for a slot move; none of these requests was
-        logged. Queue elements are no longer sent to these connections.
+        logged. If their other calls take an element from a queue, the element is not sent to the closed
+        connection, so that it can be returned to the queue.
         """
         if not self._leadership.leads and not self._leadership.term:
             return
@@ -300,14 +313,18 @@ class Intake:
         return [*self._applying.waiters.unapplied(), *queued]
 
     def has_unapplied(self, part: int) -> bool:
-        """Whether this leader has accepted a record from ``part``, a :class:`NodePart`, and not applied it
-        yet."""
+        """Whether this leader has accepted a record from a node's internal component ``part``, such as the
+        handler of administrators' requests, and has not applied it yet. ``part`` is a :class:`NodePart`
+        constant."""
         return any(origin.connection == part for _, origin in self._unapplied())
 
     def check_sessions(self, level: int) -> None:
-        """Checks a limited number of sessions for takes from a queue whose client has no connection. It
-        proposes a mark for each, which returns the element to its queue if the session ends before the client
-        has it. See ``undelivered.py``.
+        """Prevents the loss of queue elements that are taken for disconnected clients.
+
+        Searches a limited number of the sessions that are due for a check, for calls that take from a queue
+        while the client has no connection. Proposes log records which say that the answers to these calls
+        were not sent. If the session ends before the client retries, the group then returns the elements to
+        their queues.
 
         ``level`` is the feature level of new entries. The leader must have applied all entries of previous
         leaders.
@@ -339,8 +356,10 @@ class Intake:
                 self.proposals.add(encode_unsent(unsent), unsent, NO_REPLY)
 
     def expire(self, numbers: Sequence[int], level: int) -> None:
-        """Queues the records that expire these sessions, and that put back the queue elements which their
-        clients never received."""
+        """Queues the log records that end the sessions with these session numbers, whose leases have expired.
+        They are preceded by records that return to their queues any elements that were taken for these
+        sessions but never sent. ``level`` is the feature level of new entries, which decides the kind of
+        those records."""
         applying, applier = self._applying, self._applier
         # Entries that are not applied yet may deliver such an element, or use the session's next sequence.
         is_known = self._leadership.has_inherited(applying.applied)
@@ -368,15 +387,17 @@ class Intake:
         """Handles the end of a move that gave these slots to another group. Answers all requests that wait in
         the slots with ``WRONG_SLOT``, so that their clients retry at the new owner."""
         refusal = encode_answer(Code.WRONG_SLOT, 0)
-        # These calls keep their places in line, which have moved. A retry at the target waits there.
+        # Waiting calls, such as those for a lock, have moved with their slots. A retry at the new owner keeps
+        # the call's place in line.
         for origin in self._applying.waiters.pop_slots(frozenset(slots)):
             outbox.answer(origin, refusal)
         self.resume(move, outbox)
 
     def lookup_answered(self, slot: int, found: tuple[int, bytes] | None, outbox: Outbox) -> None:
-        """Handles the catalog's answer about a partition that requests wait for, and proposes to open the
-        partition. ``found`` is the primitive's type and configuration, or None if there is no such
-        partition."""
+        """Continues opening a partition in ``slot`` that this group uses for the first time, once the catalog
+        has answered. ``found`` is the primitive's (type, configuration); the leader then proposes the record
+        that opens the partition. If ``found`` is None, the partition does not exist, and the waiting requests
+        are resubmitted, so that they get an error."""
         lookup = self.openings.asking(slot)
         if lookup is None:
             return
@@ -398,8 +419,9 @@ class Intake:
         self.propose(encode_open(record), record, origin, outbox)
 
     def lookup_failed(self, slot: int, outbox: Outbox) -> None:
-        """Retries opening a partition, after the catalog lookup had no answer or the OPEN record's outcome is
-        unknown. After too many attempts, refuses the requests that wait for the partition."""
+        """Tries again to open a partition in ``slot`` that this group uses for the first time. Call it if the
+        catalog did not answer, or if the log record that opens the partition has an unknown outcome. After
+        too many attempts, refuses the requests that wait for the partition."""
         if not self.openings.again(slot, self._applier.revision):
             text = b"the group that owns the primitive's name does not answer"
             refusal = encode_answer(Code.UNAVAILABLE, 0, text)
@@ -417,7 +439,8 @@ class Intake:
                 return
 
     def clear(self, outbox: Outbox) -> None:
-        """Refuses everything that waits, since the leadership is lost."""
+        """Answers ``NOT_LEADER`` to all requests that wait to enter the log, for a partition to open or for a
+        slot move. Call it when this replica stops leading."""
         refusal = self._leadership.refusal()
         for origin in self.proposals.clear():
             outbox.answer(origin, refusal)

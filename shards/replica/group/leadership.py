@@ -41,11 +41,13 @@ class Leadership:
         return self.nodes.get(self._replica.leader)
 
     def has_inherited(self, applied: Index) -> bool:
-        """Whether the replica here leads, and has ``applied`` all entries of previous leaders."""
+        """Whether the local replica leads, and has applied all entries that previous leaders logged.
+        ``applied`` is its applied index."""
         return self.term == self._replica.term and applied > self.inherited
 
     def refusal(self) -> bytes:
-        """The answer to a request that only the leader can serve, with the leader's node if it is known."""
+        """Encodes the ``NOT_LEADER`` error for a request that this replica cannot serve. The error names the
+        leader's node if another node is known to lead."""
         node = self.node
         return encode_answer(Code.NOT_LEADER, 0, b"" if node is None or self.leads else U32.pack(node))
 

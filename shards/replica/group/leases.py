@@ -37,7 +37,8 @@ from typing import Final
 
 
 class LeaderLeases:
-    """The leases of one group, while this replica leads it."""
+    """Tracks when the lease of each session in a group expires. Only the group's leader does this, in
+    memory."""
 
     __slots__ = ("_closing", "_due", "_elected_ms", "_expiring", "_heard", "inherits_dead", "unconfirmed")
 
@@ -60,7 +61,8 @@ class LeaderLeases:
         moving."""
 
     def elected(self, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
-        """Restarts all leases. ``sessions`` are (number, session id, timeout in ms)."""
+        """Gives every session a full new lease from ``now_ms``, because this replica has become leader. Each
+        item of ``sessions`` is (session number, session id, timeout in ms)."""
         self._elected_ms = now_ms
         self._heard.clear()
         self._expiring.clear()
@@ -69,14 +71,16 @@ class LeaderLeases:
         heapq.heapify(self._due)
 
     def closing(self, now_ms: int, number: int) -> None:
-        """Stops renewing a session's lease. It expires a full timeout from now, when no earlier confirmation
-        counts any more."""
+        """Stops renewing the lease of the session ``number``, which is being ended by force, for example by
+        an administrator. The lease expires a full timeout from now, because until then the client may rely on
+        a renewal that was already confirmed."""
         self._closing.add(number)
         self._heard[number] = now_ms
 
     def confirmed(self, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
-        """Starts the leases of sessions that previous leaders registered and that were applied after the
-        election. Called when the leader's own first entry is applied, and so all earlier ones."""
+        """Starts the leases that a new leader missed at its election, because it had not yet applied the
+        sessions' registrations. Call it once the leader has applied all entries of previous leaders.
+        ``sessions`` has all live sessions, as (session number, session id, timeout in ms)."""
         known = self._expiring.union(number for _, number, _ in self._due)
         for number, _, timeout_ms in sessions:
             if self.inherits_dead:
@@ -95,7 +99,8 @@ class LeaderLeases:
         self.unconfirmed.clear()
 
     def registered(self, now_ms: int, number: int, timeout_ms: int) -> None:
-        """Starts the lease of a session that registered, or did so again."""
+        """Starts a lease of ``timeout_ms`` for the session ``number``, which has just registered with the
+        group or repeated its registration."""
         self._heard[number] = now_ms
         heapq.heappush(self._due, (now_ms + timeout_ms, number, timeout_ms))
 
@@ -105,13 +110,17 @@ class LeaderLeases:
             self._heard[number] = now_ms
 
     def heard_ms(self, number: int) -> int:
-        """When the lease was last renewed or restarted."""
+        """The monotonic time from which the lease of the session ``number`` counts: its last renewal, or else
+        this leader's election."""
         return self._heard.get(number, self._elected_ms)
 
     def paused(self, gap_ms: int) -> None:
-        """Extends all leases after a pause of the process. Keepalives that came in the pause are not read
-        yet, so the time does not count. Clients count from their own sending, so this is safe. The only cost
-        is that a dead client's locks are released later, by the length of the pause."""
+        """Extends all leases by ``gap_ms``, the time for which this node's process was suspended and could
+        not read keepalives.
+
+        This is safe, because a client times its lease from when it sent its last confirmed keepalive, and so
+        gives up its locks first. The only cost is that a dead client's locks are released ``gap_ms`` later.
+        """
         self._elected_ms += gap_ms
         for number in self._heard:
             self._heard[number] += gap_ms
@@ -128,7 +137,8 @@ class LeaderLeases:
         return number in self._expiring or number in self._closing
 
     def is_closing(self, number: int) -> bool:
-        """Whether the session ends for good, since an administrator wants it or its user lost a right."""
+        """Whether the session ``number`` is being ended by force, because an administrator has asked for that
+        or its user has lost a right."""
         return number in self._closing
 
     @property
@@ -141,7 +151,8 @@ class LeaderLeases:
         return bool(self._due) and self._due[0][0] <= now_ms
 
     def expired(self, now_ms: int) -> list[int]:
-        """Returns the sessions whose leases have expired, each once. The caller proposes to end them."""
+        """Returns the numbers of the sessions whose leases have expired by ``now_ms`` and that no earlier
+        call has returned. The caller must propose the records that end these sessions."""
         numbers: list[int] = []
         due = self._due
         while due and due[0][0] <= now_ms:

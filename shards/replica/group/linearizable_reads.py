@@ -26,6 +26,7 @@ class LeaseCheck(NamedTuple):
     node: NodeId
     connection: int
     keepalive: int
+    """The number of the keepalive, which the reply repeats."""
     session_id: bytes
     number: int
     slot: int = GROUP_SLOT
@@ -37,14 +38,14 @@ class LeaseCheck(NamedTuple):
 
     @property
     def follows(self) -> bool:
-        """Whether the keepalive's client is recent enough to keep its session when slots move to another
-        group. Such clients send the version of their shard map."""
+        """Whether the keepalive's client runs a release that is recent enough to keep its session when slots
+        move to another group. Such clients send the version of their shard map."""
         return self.map_version != OLD_FORM
 
 
 class FreshnessCheck(NamedTuple):
-    """Another replica's request for the leader's commit index, which it needs for stale reads; see
-    ``follower_reads.py``."""
+    """A replica's request for the leader's commit index. The replica needs that index to prove that its state
+    is fresh enough for reads with a staleness bound."""
 
     node: NodeId
     number: int
@@ -65,19 +66,25 @@ _NO_PROOFS: Final[list[FreshnessCheck]] = []
 
 
 class LinearizableReads:
-    """The reads that wait at a leader."""
+    """Queues a leader's linearizable reads until a ReadIndex round has confirmed its leadership, and it has
+    applied the commit index of that round."""
 
     __slots__ = ("_asking", "_proofs", "_rounds", "_serving", "freshness_checks")
 
     def __init__(self) -> None:
         self._asking: list[PendingRead] = []
+        """The reads that wait for the next ReadIndex round to begin."""
         self.freshness_checks: list[FreshnessCheck] = []
         """Other replicas' requests for the commit index that wait for the next ReadIndex round."""
         self._proofs: dict[int, list[FreshnessCheck]] = {}
         """Other replicas' requests for the commit index, by the context of the ReadIndex round that they have
         joined."""
         self._rounds: dict[int, list[PendingRead]] = {}
+        """The reads of each unconfirmed ReadIndex round, by the round's context, which is its serial
+        number."""
         self._serving: list[tuple[Index, list[PendingRead]]] = []
+        """The reads of confirmed ReadIndex rounds, oldest first, with the index that must be applied before
+        they are answered."""
 
     def add(self, asked: PendingRead) -> None:
         """Queues a read for the next ReadIndex round."""
@@ -93,7 +100,8 @@ class LinearizableReads:
         return bool(self._asking or self.freshness_checks or self._rounds or self._proofs or self._serving)
 
     def begin(self, replica: Ordering) -> None:
-        """Adds everything that waits to the next ReadIndex round of ``replica``, which leads."""
+        """Asks the leader ``replica`` for a ReadIndex round, and assigns to that round all newly queued reads
+        and other replicas' requests for the commit index."""
         if self._asking:
             context = replica.read()
             if context is not None:
@@ -106,9 +114,10 @@ class LinearizableReads:
                 self.freshness_checks = []
 
     def confirmed(self, context: int, index: Index) -> list[FreshnessCheck]:
-        """Handles a quorum's confirmation of the ReadIndex round ``context``, which also confirms all earlier
-        rounds. Returns the other replicas' requests that can now be answered with the commit index
-        ``index``."""
+        """Handles a majority's confirmation of the ReadIndex round with the serial number ``context``, which
+        also confirms all earlier rounds. Their reads may be answered once the commit index ``index`` is
+        applied. Returns the replicas' requests for the commit index that waited for these rounds; the caller
+        answers them with ``index``."""
         for earlier in [known for known in self._rounds if known <= context]:
             self._serving.append((index, self._rounds.pop(earlier)))
         if not self._proofs:
@@ -128,11 +137,13 @@ class LinearizableReads:
 
     @property
     def is_serving(self) -> bool:
-        """Whether a confirmed read waits for entries to be applied."""
+        """Whether any read has passed its ReadIndex round but is not answered yet, usually because entries
+        must be applied first."""
         return bool(self._serving)
 
     def due(self, applied: Index) -> list[PendingRead]:
-        """Returns the reads that can be answered once everything up to ``applied`` is applied."""
+        """Removes and returns the reads that can be answered now: their ReadIndex round is confirmed, and its
+        commit index is at most the applied index ``applied``."""
         serving = self._serving
         ready: list[PendingRead] = []
         while serving and serving[0][0] <= applied:

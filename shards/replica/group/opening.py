@@ -34,12 +34,14 @@ class PartitionLookup(NamedTuple):
     primitive: PrimitiveId
     partition: int
     asked: int
-    """This group's revision at the lookup."""
+    """This group's revision when the lookup began. The partition is not opened if a deletion was logged after
+    this revision."""
 
 
 def addressed(asked: Command | CommandBatch | Query) -> Command | CommandBatch | Query:
-    """Returns the call that determines which partition a request needs. For a transaction on a partition,
-    that is its first call; otherwise it is the request itself. Raises ``BadRecord``."""
+    """Returns the call whose primitive and partition must be open in this group before the request ``asked``
+    can run. For a transaction on a partitioned primitive, that is its first step; otherwise it is the request
+    itself. Raises ``BadRecord`` if the transaction is malformed."""
     is_transaction = asked.type == Type.CATALOG and asked.op == CatalogOp.TRANSACT
     if is_transaction and isinstance(asked, Command) and names_partition(asked.body):
         return as_command(asked, decode_parts(asked.body)[0])
@@ -47,13 +49,16 @@ def addressed(asked: Command | CommandBatch | Query) -> Command | CommandBatch |
 
 
 class Openings:
-    """The partitions that one group is about to open, while this replica leads it."""
+    """Tracks the partitions that a group's leader is opening, and the requests that wait for them. A group
+    opens a partition on first use: it looks up the primitive's type and configuration in the catalog, and
+    logs them."""
 
     __slots__ = ("_asking", "_attempts", "_gone", "_parked_count", "lookups", "parked")
 
     def __init__(self) -> None:
         self.parked: dict[int, deque[tuple[Origin, bytes]]] = {}
-        """Waiting requests, by slot. Do not change it."""
+        """The requests that wait for a partition to open, by slot, as (origin, encoded request). Callers must
+        not modify the dict."""
         self._asking: dict[int, PartitionLookup] = {}
         self._attempts: dict[int, int] = {}
         self._gone: dict[tuple[int, PrimitiveId, int], None] = {}
@@ -63,12 +68,13 @@ class Openings:
         """Lookups for the engine to send."""
 
     def is_gone(self, slot: int, primitive: PrimitiveId, partition: int) -> bool:
-        """Whether a lookup has shown that the partition was deleted, or does not belong in ``slot``. Neither
-        can change."""
+        """Whether an earlier catalog lookup has shown that the partition was deleted, or does not belong in
+        ``slot``. Both results are permanent, so the lookup need not be repeated."""
         return (slot, primitive, partition) in self._gone or primitive.slot >= SLOTS
 
     def are_needed(self, applier: Applier, asked: Command | CommandBatch | Query) -> bool:
-        """Whether a request is for a partition that is not open here, and not known to be deleted."""
+        """Whether the request ``asked`` must wait for a catalog lookup, because this group has no state for
+        its partition yet and does not know the partition to be deleted."""
         if asked.type <= Type.SYSTEM:
             asked = addressed(asked)
             if asked.type <= Type.SYSTEM:
@@ -78,7 +84,8 @@ class Openings:
         return not self.is_gone(asked.slot, asked.primitive, asked.partition)
 
     def park(self, slot: int, origin: Origin, data: bytes) -> bool:
-        """Keeps a request until its slot's partition is open. False if too many wait already."""
+        """Queues the encoded request ``data`` until the group has opened a partition in ``slot`` that it uses
+        for the first time. Returns False, without queuing it, if too many requests wait already."""
         if self._parked_count >= PARKED_MAX:
             return False
         self.parked.setdefault(slot, deque()).append((origin, data))
@@ -86,8 +93,9 @@ class Openings:
         return True
 
     def park_again(self, slot: int, waited: deque[tuple[Origin, bytes]]) -> None:
-        """Requeues requests that :meth:`release` returned, after the requests that wait for the slot by
-        now."""
+        """Puts the requests ``waited`` back at the end of the slot's queue. They have waited for one
+        partition to open, and must wait again because an earlier request needs another partition of the same
+        slot."""
         self.parked[slot].extend(waited)
         self._parked_count += len(waited)
 
@@ -118,7 +126,8 @@ class Openings:
         return True
 
     def gone(self, lookup: PartitionLookup) -> None:
-        """Remembers that the partition was deleted, or does not exist."""
+        """Remembers that the catalog does not have the partition that ``lookup`` asked for, so that later
+        requests for it need no lookup."""
         if len(self._gone) >= GONE_KEPT_MAX:
             del self._gone[next(iter(self._gone))]
         self._gone[lookup.slot, lookup.primitive, lookup.partition] = None
@@ -140,7 +149,8 @@ class Openings:
         return dropped
 
     def clear(self) -> list[tuple[Origin, bytes]]:
-        """Returns and forgets all requests, when the leadership is lost."""
+        """Abandons all catalog lookups, and returns the requests that waited for a partition to open, as
+        (origin, encoded request). Call it when this replica stops leading."""
         waited = [item for slot in list(self.parked) for item in self.release(slot)]
         self._asking.clear()
         self.lookups.clear()

@@ -62,7 +62,8 @@ Proposal = tuple[bytes, Record, Origin]
 
 
 class Waiters:
-    """The requests of one group that wait for an entry, or for a deferred reply."""
+    """Remembers where a group's leader must send answers: for records that it has proposed and not yet
+    applied, and for applied commands that wait for a deferred reply."""
 
     __slots__ = ("_attending", "_deferred", "_entries", "_synced", "_takes", "no_ops")
 
@@ -71,10 +72,12 @@ class Waiters:
         self._deferred: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
         """The requests that wait for a deferred reply, by session number and then by (slot, sequence)."""
         self._attending: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
-        """The open ATTEND commands of clients that hold a grant, keyed like ``_deferred``. They are kept
-        apart because they do not count as waiting calls."""
+        """The unanswered ATTEND commands, keyed like ``_deferred``. A client that holds a grant sends such a
+        command to learn if the primitive is deleted. They are kept apart because they do not count as waiting
+        calls."""
         self._takes: dict[tuple[int, int], dict[tuple[int, int, int], None]] = {}
-        """The waiting TAKE commands of each (node, connection), as (session number, slot, sequence)."""
+        """For each (node, connection): the commands that wait to take an element from a queue, as (session
+        number, slot, sequence number)."""
         self._synced = Index(0)
         """The last entry that this node is known to have on disk."""
         self.no_ops = 0
@@ -86,13 +89,15 @@ class Waiters:
         self._entries[index] = entry
 
     def written(self, index: Index, now_us: int) -> None:
-        """Notes when an entry entered this node's log."""
+        """Records, for latency metrics, that the proposed entry at ``index`` was appended to this node's log
+        at ``now_us``."""
         entry = self._entries.get(Index(index - self.no_ops))
         if entry is not None:
             entry.written_us = now_us
 
     def synced(self, last: Index, now_us: int) -> None:
-        """Notes when this node had the entries up to ``last`` on disk."""
+        """Records, for latency metrics, that the proposed entries up to the index ``last`` became durable on
+        this node at ``now_us``."""
         index = last = Index(last - self.no_ops)
         while index > self._synced:
             entry = self._entries.get(index)
@@ -108,8 +113,10 @@ class Waiters:
         return self._entries.pop(Index(index - self.no_ops), None)
 
     def add_deferred(self, number: int, command: Command, origin: Origin) -> None:
-        """Remembers a command that was applied and will be answered later. ``number`` is the number of its
-        session in this group. A retry replaces the request that came over the same connection."""
+        """Remembers that ``origin`` waits for the deferred reply to ``command``, which has been applied.
+        ``number`` is the number of the command's session in this group. If the client retries the command,
+        the reply goes to each connection that it used (at most ``ROUTES_MAX``), but only to the latest
+        request on each."""
         attends = command.type == Type.SESSION and command.op == SessionOp.ATTEND
         kind = self._attending if attends else self._deferred
         waiting = kind.setdefault(number, {})
@@ -136,9 +143,10 @@ class Waiters:
     def drop_takes(
         self, routes: Iterable[tuple[int, int]], nodes: Collection[int]
     ) -> list[tuple[int, Origin]]:
-        """Forgets where to send the replies to a queue's waiting TAKE commands whose connections have closed:
-        those in ``routes``, as (node, connection), and all connections at ``nodes``. Returns (session number,
-        reply address) for each command. The commands themselves keep waiting in their queues."""
+        """Forgets where to send the replies to commands that wait to take an element from a queue and whose
+        connections have closed: those in ``routes``, as (node, connection), and all connections at ``nodes``.
+        Returns (session number, reply address) for each command. The commands themselves keep waiting in
+        their queues."""
         dropped: list[tuple[int, Origin]] = []
         if self._takes:
             of_nodes = [route for route in self._takes if route[0] in nodes] if nodes else []
@@ -151,12 +159,13 @@ class Waiters:
         return dropped
 
     def heard(self, number: int) -> set[tuple[int, int]]:
-        """The (slot, sequence) of each of a session's waiting commands that still has a connection to send
-        its reply to."""
+        """Returns the (slot, sequence number) of each command of the session ``number`` that waits for a
+        deferred reply, and that still has a connection to send the reply to."""
         return {key for key, origins in self._deferred.get(number, {}).items() if origins}
 
     def unapplied(self) -> Iterator[tuple[Record, Origin]]:
-        """Yields the records that were proposed and are not applied, each with its request."""
+        """Yields the records that this leader has proposed and not yet applied, each with the address for its
+        answer."""
         for entry in self._entries.values():
             yield from zip(entry.records, entry.origins, strict=True)
 
@@ -192,7 +201,8 @@ class Waiters:
         return receivers
 
     def pop_session(self, number: int) -> Iterator[Origin]:
-        """Yields the requests of an ended session that waited for deferred replies."""
+        """Removes and yields the origins of all commands of the session ``number`` that wait for a deferred
+        reply. Call it when the session has ended."""
         for kind in (self._deferred, self._attending):
             for key, origins in kind.pop(number, {}).items():
                 self._forget_takes(number, key, origins)
@@ -212,7 +222,8 @@ class Waiters:
         return origins
 
     def clear(self) -> list[Origin]:
-        """Returns and forgets all requests, when the leadership is lost."""
+        """Removes and returns the origins of all requests that wait for their entry to be applied, or for a
+        deferred reply. Call it when this replica stops leading."""
         origins = [origin for entry in self._entries.values() for origin in entry.origins]
         for number in [*self._deferred, *self._attending]:
             origins.extend(self.pop_session(number))
@@ -223,7 +234,8 @@ class Waiters:
 
 
 class Proposals:
-    """A bounded queue of records, which become entries in batches."""
+    """A leader's bounded queue of records that wait to enter the log. Several records are packed into each
+    log entry."""
 
     __slots__ = ("_arrivals", "_bytes", "_dated", "_keeps_order", "_queue", "is_holding")
 
@@ -236,8 +248,9 @@ class Proposals:
         self._dated = 0
         """How many records ``_arrivals`` covers, from the first one on."""
         self._keeps_order = False
+        """Whether small records are forbidden to overtake large ones until the queue is empty."""
         self.is_holding = False
-        """Whether large records wait until less is uncommitted."""
+        """Whether large records are kept in the queue until fewer bytes of the log are uncommitted."""
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -247,16 +260,19 @@ class Proposals:
 
     @property
     def is_full(self) -> bool:
-        """Whether clients' records must be refused. The leader may still add its own."""
+        """Whether the queue has reached its limit of records or bytes, so that clients' records must be
+        refused. The leader may still add its own records, such as the expiry of a session."""
         return len(self._queue) >= PROPOSALS_MAX or self._bytes >= PROPOSAL_BYTES_MAX
 
     def wait_ms(self, now_us: int) -> int:
-        """About how long a full queue takes to empty: as long as its first record has been waiting."""
+        """Returns the retry delay to suggest to a client when the queue is full. It is the time for which the
+        oldest record has waited, kept between ``WAIT_MS_MIN`` and ``WAIT_MS_MAX``."""
         waited_ms = (now_us - self._arrivals[0][1]) // 1000 if self._arrivals else 0
         return min(max(waited_ms, WAIT_MS_MIN), WAIT_MS_MAX)
 
     def add(self, data: bytes, record: Record, origin: Origin) -> None:
-        """Appends a record to the queue."""
+        """Appends a record to the queue for the log. ``data`` is the encoded form of ``record``, and
+        ``origin`` gets the answer."""
         self._queue.append((data, record, origin))
         self._bytes += len(data)
 
@@ -267,9 +283,13 @@ class Proposals:
         self._bytes = sum(len(data) for data, _, _ in prepared)
 
     def withdraw(self, has_ended: Callable[[Origin], bool]) -> None:
-        """Enforces the queue's order if it has a record whose client connection has closed, as ``has_ended``
-        tells. Usually small records may be proposed ahead of large ones. But then a large write of a user who
-        was disconnected for losing a right could overwrite what others write afterwards."""
+        """Makes the queue strictly first in, first out until it is empty, if it has a record from a closed
+        client connection. ``has_ended`` tells whether an origin's connection has closed. No record is
+        removed.
+
+        Usually small records may be proposed ahead of large ones. But then a large write of a user who was
+        disconnected for losing a right could overwrite what others write afterwards.
+        """
         if any(has_ended(origin) for _, _, origin in self._queue):
             self._keeps_order = True
 
@@ -301,7 +321,8 @@ class Proposals:
                 is_full = commands > ENTRY_COMMANDS_MAX or size + len(data) > ENTRY_BYTES_MAX
                 if count and is_full and not is_tied:
                     break
-                # The leader's withdrawals must not be applied without the EXPIRE that follows them.
+                # The leader's own commands return an expiring session's elements to their queues. They must
+                # share an entry with the following record, which ends that session.
                 is_tied = origin.connection == NodePart.NONE and type(record) is Command
                 size += len(data)
                 count += 1
@@ -325,10 +346,11 @@ class Proposals:
         self._keeps_order = False
 
     def _must_hold_large(self, replica: Ordering) -> bool:
-        """Whether large records must stay in the queue for now, because too much is uncommitted.
+        """Whether large records must stay in the queue for now, because many bytes of the log are
+        uncommitted. Small records of other clients may then overtake them.
 
-        A record of the cluster itself, such as the end of a lease or a step of a move, must neither wait nor
-        overtake. So nothing is held back while such a record is queued.
+        The cluster's own records, such as the expiry of a session or a step of a slot move, must neither be
+        delayed nor reordered. So the result is False while such a record is queued.
         """
         if replica.uncommitted_bytes < UNCOMMITTED_LARGE_BYTES:
             return False
@@ -339,8 +361,9 @@ class Proposals:
     def _overtake(
         self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int, level: int
     ) -> None:
-        """Proposes newly arrived small records ahead of the large records that are held back. A record never
-        overtakes an earlier record of its own connection or session."""
+        """Proposes newly arrived small records ahead of the large records that stay in the queue until more
+        of the log is committed. A record never overtakes an earlier record of its own connection or session.
+        The arguments are those of :meth:`enter`."""
         queue = self._queue
         while True:
             blocked: set[object] = set()
@@ -367,13 +390,14 @@ class Proposals:
                 self._bytes -= len(queue.pop(at)[0])
 
     def _note_arrivals(self, now_us: int) -> None:
-        """Notes when the newest records arrived."""
+        """Records ``now_us`` as the arrival time of all queued records that have no arrival time yet."""
         if len(self._queue) > self._dated:
             self._arrivals.append((len(self._queue) - self._dated, now_us))
             self._dated = len(self._queue)
 
     def _take_arrival(self, count: int) -> int:
-        """Forgets when the first ``count`` records arrived, and returns the time of the first one."""
+        """Removes the arrival times of the ``count`` oldest records, which have just left the queue for the
+        log. Returns the earliest of these times, in µs."""
         arrivals = self._arrivals
         first_us = arrivals[0][1]
         self._dated -= count

@@ -65,7 +65,9 @@ class Reads:
         leases: LeaderLeases,
         follower: FollowerReads,
     ) -> None:
-        """``node`` is the node that this replica runs on."""
+        """Sets up the reads of the replica of ``group`` that runs on ``node``. ``replica`` is its Raft or
+        NOPaxos instance. ``follower`` is the queue for reads that any replica may answer (sequential, causal
+        or stale reads)."""
         self._group: Final = group
         self._node: Final = node
         self._replica: Final = replica
@@ -83,7 +85,8 @@ class Reads:
         self.held: Final = HeldRequests()
         """The requests that wait because their slots are moving to another group."""
         self.answered_as_leader = 0
-        """The number of linearizable reads so far. This load moves with the leadership."""
+        """The number of linearizable reads answered so far. Only a leader answers them, so transferring the
+        leadership moves this load to another node."""
         self.answered_as_any = 0
         """The number of reads so far that any replica could have answered."""
         self.is_halted = False
@@ -99,15 +102,16 @@ class Reads:
         self.linearizable.add((origin, query, arrived_us))
 
     def add_follower_read(self, origin: Origin, query: Query, outbox: Outbox) -> None:
-        """Takes a query that any voter may answer. A learner refuses, since it may not have the state yet,
-        and so does a replica that was removed."""
+        """Queues a sequential, causal or stale read, which any voter may answer. Answers ``NOT_LEADER``
+        instead if too many reads wait, if this replica was removed, or if it is a learner, which may not have
+        the state yet."""
         is_voter = self._replica.is_voter
         if not is_voter or self.is_halted or not self.follower.add(origin, query):
             outbox.answer(origin, self._leadership.refusal())
 
     def confirm(self, check: LeaseCheck, now_ms: int) -> None:
-        """Takes a keepalive for a session of this group. It is answered after a ReadIndex round that begins
-        later."""
+        """Renews the lease of the session that sent the keepalive ``check``, and queues the reply. The reply
+        is sent only after a new ReadIndex round has shown that this replica still leads."""
         registration = self._applier.registration_in(check.slot, check.session_id, check.number)
         # A session whose registration is not applied yet counts from its registration, which is later than
         # now.
@@ -116,18 +120,19 @@ class Reads:
         self.linearizable.add(check)
 
     def check_state(self, origin: Origin) -> None:
-        """Answers ``origin`` with OK once the state here has everything that the group has acknowledged by
-        now, or with a refusal if this replica does not lead any more."""
+        """Queues a read barrier: ``origin`` gets the answer OK once the local state contains all writes that
+        the group had acknowledged before this call. It gets an error if this replica stops leading first."""
         self.linearizable.add(StateCheck(origin))
 
     @property
     def are_due(self) -> bool:
-        """Whether :meth:`serve` may have something to do."""
+        """Whether any waiting read may be ready for its answer, so that :meth:`serve` should be called."""
         return self.linearizable.is_serving or (self.follower.has_waiting and not self.is_halted)
 
     def serve(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
-        """Answers a bounded part of the reads that are due, both linearizable ones and those that any replica
-        may answer. The rest follows in later rounds. ``log_time_ms``: the present log time."""
+        """Answers the waiting reads, of any consistency level, that this replica's state is now fresh enough
+        for. The answers' size is limited, and the remaining reads follow in later rounds. ``log_time_ms`` is
+        the current log time."""
         if self.linearizable.is_serving:
             self._serve_linearizable(log_time_ms, outbox)
         if self.follower.has_waiting and not self.is_halted:
@@ -220,7 +225,10 @@ class Reads:
             self.linearizable.check_freshness(FreshnessCheck(node, number))
 
     def _serve_confirm(self, asked: LeaseCheck, outbox: Outbox) -> None:
-        """Answers a keepalive, after its ReadIndex round. ``leases.py`` explains the rules."""
+        """Answers a keepalive, now that a ReadIndex round has shown that this replica still leads. The reply
+        says that the session's lease is confirmed, that the session is gone, or that the client first needs a
+        newer shard map because slots move. If the session's expiry is already proposed, the reply leaves the
+        session out. ``leases.py`` gives the reasons."""
         given = outbox.keepalive(asked.node, asked.connection, asked.keepalive)
         slot = [asked.slot] if asked.follows else []
         registration = self._applier.registration_in(asked.slot, asked.session_id, asked.number)
@@ -231,7 +239,8 @@ class Reads:
         if registration is None or (left_at and asked.follows and asked.map_version < left_at):
             moving = [self._group, asked.number, *slot]
             if registration and asked.slot == GROUP_SLOT:
-                # The next freeze waits for this client, or a series of moves would use up its lease.
+                # The next slot move waits until this lease is confirmed. Otherwise the lease could run out
+                # during a series of moves.
                 self._leases.unconfirmed.add(registration)
                 if not self._leases.is_expiring(registration):
                     moving += self._applier.awaited_map(registration)
@@ -245,7 +254,8 @@ class Reads:
             given.confirmed.append([self._group, asked.number, self._applier.slots.version, *slot])
 
     def resume_listings(self) -> None:
-        """Requeues the listings of primitives' names that waited for a slot move, once no slot is frozen."""
+        """Requeues the queries that list the names of all primitives in the group, which had to wait during a
+        slot move. Does nothing while any slot is still frozen."""
         if self._listings and not self._applier.slots.frozen:
             for asked in self._listings:
                 self.linearizable.add(asked)
@@ -264,7 +274,8 @@ class Reads:
         self._listings.clear()
 
     def close(self, outbox: Outbox) -> None:
-        """Refuses the waiting follower reads, because this replica is about to be destroyed."""
+        """Refuses the waiting sequential, causal and stale reads, because this replica is about to be
+        destroyed."""
         refusal = self._leadership.refusal()
         for origin in self.follower.clear():
             outbox.answer(origin, refusal)

@@ -18,8 +18,8 @@ from quorate.raftgroup.types import EntryKind, Index, LogReader, Term
 TIMERS_AT_FIRST: Final = 100
 TIMERS_MAX: Final = 1000
 ROWS_WANTED: Final = 1000
-"""The approximate number of rows that one FIRE record should write. Applying it then takes a few milliseconds
-on each replica."""
+"""The approximate number of rows that one log record which fires expired timers should write. Applying it
+then takes a few milliseconds on each replica."""
 OUTAGE_MS: Final = 1000
 """A leader that is paused or applies nothing for this long has had an outage."""
 _SCAN_BYTES: Final = 1 << 16
@@ -39,8 +39,9 @@ def last_log_time_ms(log: LogReader, last: Index, applied: Index, applied_ms: in
 
 
 def last_timed(log: LogReader, last: Index) -> tuple[Term, Index]:
-    """Term and index of the last entry up to ``last`` that carries a log time; if there is none in the log,
-    those of the last entry that was cut from it."""
+    """Returns the (term, index) of the last entry, up to the index ``last``, that carries a log time. Only
+    entries with records do. If the log has no such entry, returns the (term, index) of the last entry that
+    compaction has removed."""
     index, first = last, log.first_index()
     while index >= first:
         entry = log.entries(index, Index(index + 1), _SCAN_BYTES)[0]
@@ -84,14 +85,14 @@ class LogTime:
         return self.heard_ms if self._heard_term == last_term else 0
 
     def quiesced(self) -> None:
-        """Remembers the last heard log time when the group quiesces, because no further heartbeats will
-        update it."""
+        """Remembers the log time of the leader's last heartbeat, when the group quiesces and heartbeats stop.
+        When the group wakes, this follower adds the elapsed time to that value."""
         self._quiesced_term, self._quiesced_ms = self._heard_term, self.heard_ms
 
     def woke(self, ms: int) -> None:
-        """On a follower that wakes: advances the heard log time by ``ms``, the time for which the group was
-        quiesced. If a heartbeat woke the group and brought the current log time, the time is not counted
-        twice."""
+        """On a follower that wakes: advances its estimate of the log time by ``ms``, the time for which the
+        group was quiesced. If a heartbeat woke the group and brought the current log time, the time is not
+        counted twice."""
         if self._quiesced_term == self._heard_term:
             self.heard_ms = max(self.heard_ms, self._quiesced_ms + ms)
 
@@ -105,7 +106,8 @@ class LogTime:
 
 
 class Uptime:
-    """Tracks since when a leader has served without an outage. Leases get a grace period after an outage, see
+    """Tracks since when a leader has served without an outage. Clients cannot renew the leases of key spaces
+    during an outage, so those leases get a grace period afterwards; see
     ``primitives/replicated/lease_grace.py``. All times are monotonic."""
 
     __slots__ = ("_applied", "_progress_ms", "since_ms")
@@ -117,12 +119,17 @@ class Uptime:
         self._applied = Index(0)
 
     def resumed(self, now_ms: int) -> None:
-        """Restarts the uptime, because the replica was elected or its process continues after a pause."""
+        """Records that the leader has served without an outage only since ``now_ms``, because it was just
+        elected or its process continues after being suspended."""
         self.since_ms = self._progress_ms = now_ms
 
     def check(self, now_ms: int, applied: Index, written: Index, *, holds_requests: bool) -> None:
-        """Restarts the uptime if the leader has an outage: for ``OUTAGE_MS`` it has applied none of its
-        pending entries, or has held requests for slots that move. Call this in each round of the group."""
+        """Resets the leader's time without an outage to zero if it has made no progress for ``OUTAGE_MS``.
+        Call this in each round of the group.
+
+        The leader makes no progress while its applied index ``applied`` stands still below its last log index
+        ``written``, or while it delays requests for a slot move (``holds_requests``).
+        """
         if not holds_requests and (applied != self._applied or applied >= written):
             self._applied, self._progress_ms = applied, now_ms
         elif now_ms - self._progress_ms >= OUTAGE_MS:
@@ -151,17 +158,19 @@ class TimerScheduler:
         return False
 
     def is_waiting(self, group: GroupId) -> bool:
-        """Whether the group waits for its turn."""
+        """Whether the group has a backlog of expired timers, and is queued for its turn to fire them."""
         return group in self._waiting
 
     def closed(self, group: GroupId) -> None:
-        """Removes a group from the schedule, because this node no longer has a replica of it."""
+        """Removes a group from the queue of groups that take turns in firing expired timers, because this
+        node no longer has a replica of it."""
         self._waiting.pop(group, None)
         if self.holder == group:
             self.holder = None
 
     def pass_on(self) -> GroupId | None:
-        """Ends the current turn, and returns the group that has the next one."""
+        """Ends the current group's turn to fire expired timers. Returns the group that has the next turn;
+        None if no group waits."""
         self.holder = None
         if self._waiting:
             self.holder = next(iter(self._waiting))
@@ -170,8 +179,9 @@ class TimerScheduler:
 
 
 def next_timer_limit(limit: int, fired: int, rows: int) -> int:
-    """How many timers the next record may fire, after a record with ``limit`` fired ``fired`` timers, which
-    wrote ``rows`` rows."""
+    """Returns how many expired timers the leader's next log record may fire, so that applying it writes about
+    ``ROWS_WANTED`` rows. The previous record was allowed ``limit`` timers, fired ``fired`` of them, and wrote
+    ``rows`` rows."""
     if rows > ROWS_WANTED:
         return max(1, fired * ROWS_WANTED // rows)
     return min(2 * limit, TIMERS_MAX) if fired >= limit and 2 * rows < ROWS_WANTED else limit

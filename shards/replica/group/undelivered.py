@@ -46,15 +46,17 @@ from quorate.shards.replica.interfaces.requests import NO_REPLY, Origin
 from quorate.shards.replica.messages.outbox import Outbox
 
 WITHDRAWALS_MAX: Final = 1000
-"""The most WITHDRAW commands that the leader logs for one expiring session. They share an entry, so the node
-does nothing else while it applies them."""
+"""The most commands that the leader logs to return one expiring session's elements to their queues. They
+share an entry, so the node does nothing else while it applies them."""
 MARKS_A_RECORD: Final = 64
+"""The most commands whose answers one log record declares as not sent."""
 _LOST: Final = encode_answer(Code.LOST, 0)
 
 
 def takes_element(record: Record) -> bool:
-    """Whether a record's answer may contain an element taken from a queue. That holds for POLL and TAKE, and
-    for CANCEL, which may return the stored answer of an earlier command."""
+    """Whether a record's answer may contain an element taken from a queue. That is true of a queue's ``poll``
+    and ``take``. It is also true of a command that cancels an earlier command: if that was already applied,
+    the cancellation gets its stored answer."""
     if type(record) is not Command:
         return False
     if record.type == Type.SESSION:
@@ -63,7 +65,8 @@ def takes_element(record: Record) -> bool:
 
 
 def calls_in(records: Iterable[Record]) -> set[tuple[bytes, int, int]]:
-    """The session id, the slot and the sequence of each command in these records."""
+    """Returns the (session id, slot, sequence number) that identifies each command in these records,
+    including each command of a batch."""
     calls: set[tuple[bytes, int, int]] = set()
     for record in records:
         if isinstance(record, (Command, CommandBatch)):
@@ -80,19 +83,21 @@ class Undelivered:
 
     def __init__(self) -> None:
         self.cut_off: Final[set[Origin]] = set()
-        """Requests for an element that are not applied yet, and whose connections have ended."""
+        """The origins of the requests that take an element from a queue, are not applied yet, and whose
+        connections have closed."""
         self.grants: Final[dict[bytes, dict[tuple[int, int], tuple[int, int]]]] = {}
         """The commands whose answers hold an unsent element:
         ``grants[session id][slot, sequence] == (session number, slot's epoch)``."""
         self.unchecked: Final[dict[int, None]] = {}
-        """The numbers of the sessions that the leader must still check for calls to mark as unsent."""
+        """The numbers of the sessions that the leader must still search for calls that take from a queue
+        while the client has no connection. The dict serves as an ordered set."""
         self.postponed: Final[list[int]] = []
         """The numbers of the sessions that must be checked again after the next entry is applied."""
 
     def check(self, numbers: Iterable[int]) -> None:
         """Schedules the sessions with these numbers to be checked for calls that take from a queue while the
-        client has no connection. The leader marks such calls in the log, so that their elements return to the
-        queue if the session ends."""
+        client has no connection. The leader will log that the answers to such calls were not sent, so that
+        their elements return to the queue if the session ends."""
         for number in numbers:
             self.unchecked[number] = None
 
@@ -103,9 +108,14 @@ class Undelivered:
         before: int,
         outbox: Outbox,
     ) -> list[Origin]:
-        """Returns the address to answer for each request of an applied entry. If a request takes an element
-        from a queue and its connection has closed, its address is replaced by ``NO_REPLY``, and the element
-        is remembered so that it can be put back. ``before`` is the group's revision before the entry."""
+        """Keeps queue elements from being sent to closed connections, where they would be lost.
+
+        ``requests`` has the (record, origin, answer) of each request in an entry that was just applied.
+        Returns the address to answer for each request. If a request takes from a queue and its connection has
+        closed, the address is ``NO_REPLY``, and the element is remembered so that it can be put back.
+        ``before`` is the group's revision before the entry. An answer that is no newer belongs to an earlier
+        attempt and may have reached the client, so its element is not remembered.
+        """
         origins: list[Origin] = []
         for record, origin, answer in requests:
             if origin not in self.cut_off or not isinstance(record, Command):
@@ -116,13 +126,15 @@ class Undelivered:
             outbox.answer(origin, _LOST)
             number = applier.session_table.registration(record)
             self.unchecked[number] = None
-            # An older answer is that of an earlier copy, which may have reached the client.
+            # An answer with an older revision belongs to an earlier attempt, and may have reached the client.
             if answer is not None and answer[0] == Code.OK and decode_answer(answer).revision > before:
                 self.note(applier, number, record.slot, record.sequence)
         return origins
 
     def note(self, applier: Applier, number: int, slot: int, sequence: int) -> None:
-        """Records that a command's new answer was sent to no client, if that answer holds a queue element."""
+        """Remembers that a command took an element from a queue, but that its answer could not be sent, so
+        that the element can be put back if the session ends. The command is identified by its session's
+        ``number``, its slot and its sequence number. Does nothing if the command took no element."""
         session = applier.session_table.alive.get(number)
         epoch = applier.slots.epochs.get(slot)
         if session is not None and epoch is not None and _granted(applier, session, slot, sequence):
@@ -131,16 +143,17 @@ class Undelivered:
                 self.unchecked[number] = None
 
     def forget(self, session_id: bytes, slot: int, sequence: int) -> None:
-        """Forgets that the answer to a command, which took an element from a queue, was never sent to its
-        client. Call it when the answer may have been sent after all, or when the session has ended. Does
-        nothing for any other command."""
+        """Stops counting the queue element that a command took as undelivered. Call it when the command's
+        answer may have reached the client after all, or when the session has ended. Does nothing if the
+        command has no undelivered element."""
         grants = self.grants.get(session_id)
         if grants is not None and grants.pop((slot, sequence), None) is not None and not grants:
             del self.grants[session_id]
 
     def answered(self, applier: Applier, records: Sequence[Record], origins: Sequence[Origin]) -> None:
-        """Handles retried commands in an applied entry. A retry fetches the stored answer of the first
-        attempt, so a queue element in that answer no longer counts as undelivered."""
+        """Stops counting queue elements as undelivered if their clients have retried the commands that took
+        them, because a retry gets the first attempt's stored answer. ``records`` are those of an entry that
+        was just applied, and ``origins`` the addresses to which their answers went."""
         for at, record in enumerate(records):
             if isinstance(record, (Command, CommandBatch)) and origins[at].node:
                 count = len(record.bodies) if isinstance(record, CommandBatch) else 1
@@ -149,8 +162,9 @@ class Undelivered:
                         self.forget(record.session_id, record.slot, sequence)
 
     def _is_withheld(self, applier: Applier, retry: Command | CommandBatch, sequence: int) -> bool:
-        """Whether the stored answer for ``sequence`` has a queue element that no client has received, and the
-        retried command was not allowed to fetch that answer. The element then still counts as undelivered."""
+        """Whether a queue element stays undelivered although ``retry`` repeats the sequence number
+        ``sequence`` of the command that took it. That happens if ``retry`` names another primitive than the
+        queue, because the group then does not reveal the stored answer."""
         grants = self.grants.get(retry.session_id)
         noted = None if grants is None else grants.get((retry.slot, sequence))
         session = None if noted is None else applier.session_table.alive.get(noted[0])
@@ -179,12 +193,15 @@ class Undelivered:
         heard: set[tuple[int, int]],
         unapplied: set[tuple[bytes, int, int]],
     ) -> list[Unsent]:
-        """Returns the log records that mark a session's calls which take from a queue and whose answers
-        cannot reach the client. If the session ends, the elements of marked calls return to their queues.
-        Calls that are marked already are left out.
+        """Returns the records that the leader must log so that a disconnected session loses no queue
+        elements. The records list the session's calls that take from a queue and whose answers cannot be
+        sent. If the session ends, the group returns the elements of listed calls to their queues. Calls that
+        the log lists already are left out.
 
-        ``heard`` has the (slot, sequence) of the session's waiting commands that have a connection.
-        ``unapplied`` has the proposed commands that are not applied yet, as :func:`calls_in` returns them.
+        ``heard`` has the (slot, sequence number) of the session's waiting commands whose client is still
+        connected. ``unapplied`` has the (session id, slot, sequence number) of the commands that are proposed
+        but not applied. A call that is among them is being retried, which may deliver its element, so it is
+        left out and checked again later.
         """
         records: list[Unsent] = []
         for slot, dedup in session.dedups.items():
@@ -208,11 +225,13 @@ class Undelivered:
         return records
 
     def withdrawals(self, applier: Applier, number: int, heard: set[tuple[int, int]]) -> list[Command]:
-        """Returns the WITHDRAW commands that put an expiring session's unsent elements back into their
-        queues. Below level 13 they must precede the session's EXPIRE.
+        """Builds commands, on behalf of the expiring session ``number``, that undo its calls which take from
+        a queue and whose answers could not be sent. The elements then return to their queues. This is needed
+        only below feature level 13, and the commands must be logged just before the record that ends the
+        session.
 
-        ``heard`` has the (slot, sequence) of the session's waiting commands that have a connection. The
-        session must have no record that is proposed and not applied.
+        ``heard`` has the (slot, sequence number) of the session's waiting commands whose client is still
+        connected. The session must have no record that is proposed and not applied.
         """
         session = applier.session_table.alive[number]
         commands: list[Command] = []
@@ -247,11 +266,13 @@ class Undelivered:
     def _unsent_calls(
         self, applier: Applier, session: Session, slot: int, heard: set[tuple[int, int]]
     ) -> list[tuple[int, Target]]:
-        """Returns (sequence, queue) for each of a session's calls in ``slot`` that waits without a
-        connection, or whose element was never sent.
+        """Returns (sequence number, queue) for each of a session's calls in ``slot`` that takes from a queue
+        while the client is disconnected. Such a call either still waits for an element, or got an element
+        that was never sent. ``heard`` has the (slot, sequence number) of the session's waiting commands whose
+        client is still connected.
 
-        The waiting calls come first, newest first. If they were withdrawn later, they would receive the
-        elements that are put back.
+        The waiting calls come first, newest first, because the caller may undo the calls in this order. A
+        call that still waited would receive an element that is put back.
         """
         pending = session.dedups[slot].pending
         calls = [
@@ -283,8 +304,10 @@ def _granted(applier: Applier, session: Session, slot: int, sequence: int) -> Ta
 
 
 def _session_number_in(applier: Applier, session: Session, slot: int) -> int:
-    """The session number that a command for ``slot`` must carry to address this session; 0 if there is none.
-    May load the session's deduplication table."""
+    """Returns the session number to put into a command for ``slot`` that the leader logs on this session's
+    behalf. It can differ from the session's number in this group, if the session came here with a moved slot.
+    Returns 0 if the session cannot be addressed in that slot. May load the session's deduplication table from
+    the store."""
     if slot not in applier.slots.epochs:
         return 0
     if slot in applier.slots.original:

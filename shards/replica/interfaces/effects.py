@@ -20,18 +20,19 @@ class Priority:
 
 
 class TracedCall(NamedTuple):
-    """A request that was served, with its times in µs by the engine's clock. One request may have several
-    traced calls of a client."""
+    """The timings of one served request, from which the node exports spans for distributed tracing. Times are
+    in µs by the engine's clock. A request may be a batch of several calls, each with its own trace
+    context."""
 
     contexts: Sequence[bytes]
     operation: str
     """The operation's name, as the log of slow calls shows it: for example ``map put``."""
     group: int
     together: int
-    """How many records went through the log in one entry."""
+    """How many records shared the request's log entry; 1 for a query."""
     arrived_us: int
     steps: Sequence[tuple[str, int]]
-    """The name and the end of each step, in order."""
+    """The phases of serving the request, such as ``commit``, in order, as (name, end time in µs)."""
 
 
 class Effects:
@@ -78,11 +79,12 @@ class Effects:
         self.alarms: list[str] = []
         """Errors for the node's log that an operator must look at, a line each."""
         self.slow: Sequence[dict[str, Any]] = ()
-        """Calls that took long, with where their time went, in plain values."""
+        """The log lines about slow calls, each a dict with the operation and the duration of each phase."""
         self.traced: Sequence[TracedCall] = ()
         """The traced calls that were served, for the driver to export as spans."""
         self.sync_round = sync_round
-        """The round to request a sync for."""
+        """The round number up to which the driver must make the store's writes durable; None if no sync is
+        needed."""
         self.wake_in_ms = wake_in_ms
         """The longest time until the next round."""
         self.goes_on = goes_on

@@ -11,8 +11,9 @@ from quorate.raftgroup.types import Term
 
 
 class Origin(NamedTuple):
-    """The source of a request, which gets the answer: a connection on some node, and the request's number
-    there. For parts of a node ``connection`` is negative, see :class:`NodePart`."""
+    """The address for a request's answer: a node, a client connection there, and the request's number on that
+    connection. If a component of the node itself sent the request, ``connection`` is that component's
+    negative number from :class:`NodePart`."""
 
     node: NodeId
     connection: int
@@ -26,7 +27,9 @@ class NodePart:
     NONE: Final = -1
     """The answer is ignored."""
     OPENINGS: Final = -2
+    """Records that open a partition on its first use."""
     LOOKUPS: Final = -3
+    """Catalog lookups for partitions that are about to be opened."""
     DELETIONS: Final = -4
     ADMIN: Final = -5
     STATE_HASHES: Final = -6
@@ -35,9 +38,11 @@ class NodePart:
     PROPOSALS: Final = -9
     """Records for group 0 from outside the engine, see ``Engine.propose``."""
     COMPARISONS: Final = -10
+    """Checksums of users' state machines, by which replicas detect that they diverge."""
     ACCESS: Final = -11
     REPLICAS: Final = -12
-    """Markers with which leaders compare replicas."""
+    """Records that make all replicas hash their state, so that the leader can compare them in the
+    background."""
     LEVELS: Final = -13
 
 

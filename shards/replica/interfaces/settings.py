@@ -22,7 +22,8 @@ class EngineSettings:
     """The addresses at which the node serves other protocols, such as the etcd API, by the service's name.
     Other nodes can look them up."""
     salt: bytes = b""
-    """The salt of a cluster that this node bootstraps; empty for a random one."""
+    """The salt for hashing names and keys, in a cluster that this node bootstraps; empty for a random
+    salt."""
     cluster_id: bytes = b""
     """The id of a cluster that this node bootstraps; empty for a random one."""
     shares_store: bool = False
@@ -80,11 +81,14 @@ class EngineSettings:
     snapshots_received_max: int = 8
     """Snapshots that a node receives at a time."""
     snapshot_retry_ms: int = 500
-    """Interval for asking a receiver again that was busy or no longer knows the snapshot."""
+    """How long a snapshot's sender waits before it tries again, if the receiver was busy or no longer knows
+    the snapshot."""
     snapshot_silence_ms: int = 15_000
-    """A snapshot without progress is given up after this time; a refused one is tried again after it."""
+    """A snapshot's transfer is given up after this time without progress. A refused snapshot is offered again
+    after the same time."""
     move_bytes_a_second: int = 4 << 20
-    """Rate at which a node copies slots to other groups, together, unless it must catch up with writes."""
+    """The rate limit for all slots that a node copies to other groups. A move may exceed it to catch up with
+    new writes."""
     grow_after_s: float = 600.0
     """With ``groups = "auto"``, the groups double once the nodes have outnumbered them for this time."""
     balance_interval_ms: int = 1000
@@ -97,10 +101,11 @@ class EngineSettings:
     hashes_timeout_ms: int = 20_000
     """``status --hashes`` returns incomplete results when no replica has sent its hash for this time."""
     compare_interval_ms: int = 60_000
-    """A leader compares the replicas of a group that changes at most this often."""
+    """The shortest interval at which a leader compares the hashes of its replicas' states, if the group's
+    state has changed."""
     compare_bytes_a_second: int = 8 << 20
-    """The rate at which a node hashes state to compare replicas in the background. Rows are weighted as for
-    backups."""
+    """The rate at which a node hashes state to compare replicas in the background. As for backups, each row
+    counts for more than its size."""
     watches_max: int = 100_000
     """The maximum number of watches that a node serves."""
     watches_a_connection_max: int = 4096

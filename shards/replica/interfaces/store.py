@@ -14,7 +14,8 @@ class StoreFailed(Exception):
 
 
 class StoreFull(StoreFailed):
-    """The disk has no room for the store, and the caller cannot wait for it."""
+    """A write to the store failed because the disk is full, and the caller cannot wait for space to be
+    freed."""
 
 
 class StoreDamaged(Exception):
@@ -36,13 +37,16 @@ class StoredReplica(NamedTuple):
     hard_state: HardState
     applied: Index
     epoch: int
-    """The state epoch: which copy of the group's rows is valid."""
+    """The number of the store's current copy of the group's rows. Each incoming snapshot fills a copy with a
+    new number. This is unrelated to the epoch of a slot."""
     epoch_used: int = 0
-    """The highest epoch that an unfinished snapshot used, if above ``epoch``. Rows of it may remain."""
+    """The highest number of a copy that an unfinished snapshot began to fill, if it is above ``epoch``. Rows
+    of that copy may remain in the store."""
 
 
 class StateView(Protocol):
-    """The rows of one group's state. Keys are relative to the group and epoch."""
+    """Read access to the stored rows of one group's state. Keys do not include the prefix by which the store
+    separates groups, and copies of a group's state."""
 
     def get(self, key: bytes) -> bytes | None:
         """The row's value, or None."""
@@ -57,20 +61,24 @@ class StateWrites(Protocol):
     """The writes of a batch that change the rows of groups' states."""
 
     def put_state(self, group: GroupId, epoch: int, key: bytes, value: bytes) -> None:
-        """Sets a row of a group's state."""
+        """Sets a row of a group's state. ``epoch`` selects one of the store's numbered copies of the group's
+        state; each incoming snapshot fills a new copy."""
 
     def delete_state(self, group: GroupId, epoch: int, key: bytes) -> None:
-        """Removes a row of a group's state."""
+        """Removes a row of a group's state. ``epoch`` selects one of the store's numbered copies of the
+        group's state; each incoming snapshot fills a new copy."""
 
     def write_state(
         self, group: GroupId, epoch: int, prefix: bytes, rows: Mapping[bytes, bytes | None]
     ) -> None:
         """Sets rows of a group's state, or removes those without a value, with ``prefix`` prepended to each
-        key. The caller must not change ``rows`` afterwards."""
+        key. The caller must not change ``rows`` afterwards. ``epoch`` selects one of the store's numbered
+        copies of the group's state; each incoming snapshot fills a new copy."""
 
     def drop_rows(self, group: GroupId, epoch: int, first: bytes, last: bytes) -> None:
         """Removes the rows of a group's state from the key ``first`` to ``last``, both included, except those
-        set after this call. The cost does not depend on their number."""
+        set after this call. The cost does not depend on their number. ``epoch`` selects one of the store's
+        numbered copies of the group's state; each incoming snapshot fills a new copy."""
 
 
 class Batch(StateWrites, Protocol):
@@ -81,21 +89,25 @@ class Batch(StateWrites, Protocol):
         """Whether the batch is empty."""
 
     def append(self, group: GroupId, entries: Sequence[Entry], last_stored: Index) -> None:
-        """Stores entries, and deletes all stored ones from ``entries[0].index`` to ``last_stored``."""
+        """Appends ``entries`` to the group's log. ``last_stored`` is the log's last index so far. Any old
+        entries from ``entries[0].index`` to ``last_stored`` are replaced or deleted."""
 
     def hard_state(self, group: GroupId, state: HardState) -> None:
-        """Stores a group's term, vote and commit."""
+        """Stores the Raft state that a group's replica must keep across restarts: its term, its vote and its
+        commit index."""
 
     def applied(self, group: GroupId, index: Index, membership: Membership) -> None:
-        """Stores the applied index, and the membership as of it."""
+        """Stores the index of the group's last applied entry, and the group's voters and learners at that
+        index."""
 
     def create(self, replica: StoredReplica) -> None:
-        """Stores a new replica with everything that it starts from."""
+        """Stores the metadata of a new replica, such as its id, its group's members and its initial term."""
 
     def cut_log(self, group: GroupId, index: Index, term: Term, *, keep: bool = True) -> None:
         """Deletes the log's entries up to and including ``index``, and records ``term`` as that entry's term.
         Unless ``keep`` is true, deletes all later entries too. The cost does not depend on the number of
-        entries. The effects of the deleted entries must be in this batch or an earlier one."""
+        entries. The state that results from the entries up to ``index`` must be written in this batch or an
+        earlier one."""
 
     def use_epoch(self, group: GroupId, epoch: int) -> None:
         """Reserves an epoch (a numbered copy of the group's state) for an incoming snapshot, and deletes any
@@ -106,12 +118,13 @@ class Batch(StateWrites, Protocol):
         depend on the number of rows."""
 
     def destroy(self, replica: ReplicaIdentity) -> None:
-        """Deletes everything of a replica, whose group has nothing else in this batch, and leaves a
-        tombstone. The cost does not depend on the number of rows."""
+        """Deletes a replica's log, state and metadata. Only its id is kept, as a tombstone, so that the node
+        never creates that replica again. The batch must have no other writes for the same group. The cost
+        does not depend on the number of rows."""
 
     def switch(self, replica: StoredReplica) -> None:
-        """Overwrites a stored replica's metadata, so that the rows under ``replica.epoch`` become its
-        state."""
+        """Installs a snapshot by overwriting a stored replica's metadata with ``replica``. The copy of the
+        group's rows that has the number ``replica.epoch`` thereby becomes the replica's state."""
 
 
 class LogTimes(Protocol):
@@ -119,29 +132,36 @@ class LogTimes(Protocol):
     always the node's monotonic clock."""
 
     def tick(self, now_ms: int) -> None:
-        """Saves the node's total running time, unless that was done recently. Call it often."""
+        """Saves how long this node has run in total, unless that was done recently. After a restart, the
+        saved log times are advanced by the running time that had passed since they were saved. Call it
+        often."""
 
     def log_time_ms(self, group: GroupId, last: tuple[Term, Index], now_ms: int) -> int:
-        """The group's log time as far as it is known; 0 if it is not. ``last``: term and index of the last
-        entry in its log that carries a time."""
+        """Returns the group's saved log time, plus the time for which the node has run since saving it.
+        ``last`` is the (term, index) of the last log entry that carries a time. Returns 0 if no time was
+        saved, or if it was saved with a different ``last``."""
 
     def note(self, group: GroupId, last: tuple[Term, Index], log_time_ms: int, now_ms: int) -> None:
-        """Saves a group's log time. The write is skipped if the last saved value, plus the node's running
-        time since then, is nearly the same."""
+        """Saves a group's log time for the node's next start. ``last`` is the (term, index) of the last log
+        entry that carries a time; the saved time is valid only while that stays the same. The write is
+        skipped if the last saved value, plus the node's running time since then, is nearly the same."""
 
 
 class StoredStates(Protocol):
-    """The rows of every group's state."""
+    """Read access to the rows of every group's state in the node's store."""
 
     def state(self, group: GroupId, epoch: int) -> StateView:
-        """A group's rows, as written so far."""
+        """Returns a live view of a group's stored rows. ``epoch`` selects one of the store's numbered copies
+        of the group's state; each incoming snapshot fills a new copy."""
 
     def state_snapshot(self, group: GroupId, epoch: int) -> StateView:
-        """A group's rows as of now, unaffected by later writes. It is released with its last reference."""
+        """Returns a view of a group's stored rows that later writes do not affect. The store frees it when
+        the last reference to it is dropped. ``epoch`` selects one of the store's numbered copies of the
+        group's state; each incoming snapshot fills a new copy."""
 
 
 class StoredGroups(StoredStates, Protocol):
-    """Everything that is stored of each group."""
+    """Read access to each group's log and state in the node's store."""
 
     def log(self, group: GroupId) -> LogReader:
         """A group's log. After the group's replica was destroyed, this returns a new, empty log."""
@@ -161,28 +181,31 @@ class Store(TimedGroups, Protocol):
 
     @property
     def last_round(self) -> int:
-        """The number of the last batch in the store; 0 in a new one. Each batch has the next number."""
+        """The round number of the last batch that was written; 0 if the store is new. Batches are numbered
+        consecutively."""
 
     def batch(self, round_number: int) -> Batch:
         """An empty batch for a round."""
 
     def write(self, batch: Batch) -> bool:
-        """Writes a batch without syncing. False: the store refuses it for now, and the caller must repeat it
-        before any other batch. Raises :class:`StoreFailed`."""
+        """Writes a batch without making it durable, and returns True. Returns False if the store cannot take
+        it for now; the caller must then retry this batch before any other. Raises :class:`StoreFailed` if
+        writing fails."""
 
     def synced(self, round_number: int) -> None:
-        """Tells the store that this round and all before it are durable, so that the next batch can record
-        it."""
+        """Tells the store that all batches up to ``round_number`` are durable. The store saves that number
+        with its next batch."""
 
     def replicas(self) -> Sequence[StoredReplica]:
         """All stored replicas."""
 
     def tombstones(self) -> Mapping[GroupId, ReplicaId]:
-        """By group: the highest id of its replicas that were destroyed here."""
+        """For each group, the highest id of a replica that was destroyed on this node. The node must not
+        create a replica of that group with this or a lower id again."""
 
 
 class Syncer(Protocol):
-    """Makes written rounds durable, on a thread of its own."""
+    """Makes the batches that were written to the store durable, by syncing on a separate thread."""
 
     def request(self, round_number: int) -> None:
         """Requests a sync of everything written up to ``round_number``, upon which
@@ -190,5 +213,6 @@ class Syncer(Protocol):
         next."""
 
     def begin(self) -> None:
-        """Waits until the requested sync has begun, unless another one runs. Call it before long work on the
-        engine's thread, which may keep other threads from running."""
+        """Blocks until the sync thread has started the requested sync. Returns at once if an earlier sync is
+        still running. Call it before long work on the engine's thread, which could otherwise keep the sync
+        thread from starting."""

@@ -10,7 +10,7 @@ from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database, ResourceUse
 
 NEVER_MS: Final = 1 << 62
-"""The due time of a part that has nothing to do."""
+"""A time that is never reached. A component that has nothing to do gives it as the time of its next work."""
 
 
 class RandomSource(Protocol):
@@ -27,10 +27,12 @@ class Clock(Protocol):
     """The clock for all of the engine's timing."""
 
     def monotonic_ms(self) -> int:
-        """Milliseconds that never go back. Only differences mean anything."""
+        """The time of a monotonic clock, in milliseconds. Only the difference between two readings has a
+        meaning."""
 
     def monotonic_us(self) -> int:
-        """The same clock in microseconds: a thousandth of it is what :meth:`monotonic_ms` returns."""
+        """The time of the monotonic clock in microseconds. It is the clock that :meth:`monotonic_ms`
+        reads."""
 
 
 class Usage(Protocol):
@@ -58,7 +60,8 @@ class Shortage:
 
 
 class Disk:
-    """The space on the node's disk, which the node measures, and what its peers report of theirs."""
+    """Records how short of space this node's disk is, and which other nodes have reported a shortage on their
+    disks."""
 
     __slots__ = ("has_room", "is_full", "of_peers", "shortage")
 
@@ -75,7 +78,9 @@ class Disk:
 
 
 class Process(Protocol):
-    """The process that the engine runs in, as operators and other nodes see it. All values are plain."""
+    """The interface by which the engine asks about the process that it runs in, such as its resource usage
+    and health. The results consist of numbers, strings, lists and dicts, so that they can be sent to
+    operators and other nodes."""
 
     def usage(self, groups: int) -> ResourceUse | None:
         """The resource usage of the process; None if it is not known. ``groups`` is the number of
@@ -88,17 +93,21 @@ class Process(Protocol):
         """How long the calling thread has waited for a CPU in all; 0 if the system does not tell."""
 
     def report(self) -> dict[str, Any]:
-        """Describes the process for a support bundle."""
+        """Returns this node's part of a support bundle, the diagnostic data that an operator collects for a
+        bug report."""
 
     def condition(self) -> NodeCondition:
-        """The current condition of the process, for dashboards."""
+        """Returns the node's own diagnosis for dashboards, such as failed health checks, unreachable peers
+        and disk space."""
 
     def database(self) -> Database | None:
-        """The database that keeps the cluster's data, and the processes on it; None if disks keep it."""
+        """Describes the PostgreSQL database that stores the cluster's data, with its active and standby
+        processes. None if the cluster stores its data on the nodes' disks."""
 
     def refresh_database(self) -> None:
-        """Requests a refresh of the list of processes that :meth:`database` returns. The list is up to date
-        once a linearizable read that began after this call has ended."""
+        """On PostgreSQL, asks for the list of active and standby processes, which :meth:`database` returns,
+        to be read again. The list is up to date once a linearizable read that began after this call has
+        ended."""
 
     def wall_s(self) -> float:
         """The seconds since 1970 by the host's clock. Only the expiry of tokens may depend on them."""
@@ -107,8 +116,14 @@ class Process(Protocol):
         """The name that a connection's client has given itself."""
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """Adds up what quotas limit, such as stored bytes and watches, in the groups that this node leads.
-        ``primitives`` has the packed ids of those to count. See ``shards/node/namespace_use.py``."""
+        """Measures how much of their namespace's quotas some primitives use at this node. ``primitives`` has
+        each primitive's id and number of partitions, packed with the struct ``PRIMITIVE``.
+
+        The result has the totals ``bytes``, ``waiting_calls`` and ``watches``. Stored bytes are counted in
+        the background, and ``renew`` asks to count again the partitions that may have changed. The key
+        ``partitions`` tells how many partitions are in groups that this node leads, ``uncounted`` how many of
+        these were never counted, and ``due`` how many wait to be counted.
+        """
 
 
 class NoProcess:
@@ -129,19 +144,20 @@ class NoProcess:
         return 0
 
     def report(self) -> dict[str, Any]:
-        """Returns an empty report."""
+        """Returns an empty dict, because there is no process to report diagnostic data about."""
         return {}
 
     def condition(self) -> NodeCondition:
-        """Returns an empty description of the condition."""
+        """Returns an empty dict, because there is no process whose health could be checked."""
         return {}
 
     def database(self) -> Database | None:
-        """Returns None, because there is no database."""
+        """Returns None, which means that the cluster does not store its data in PostgreSQL."""
         return None
 
     def refresh_database(self) -> None:
-        """Does nothing, because there is no database."""
+        """Does nothing, because there is no PostgreSQL database whose list of processes could be read
+        again."""
 
     def wall_s(self) -> float:
         """Returns 0 as the time of day, so that no token ever expires."""
@@ -152,7 +168,8 @@ class NoProcess:
         return ""
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """Returns :data:`UNCOUNTED`, because usage for quotas is not counted."""
+        """Ignores its arguments, and reports that no partition was measured. A real node would report how
+        much of their namespace's quotas the given primitives use."""
         return UNCOUNTED
 
 

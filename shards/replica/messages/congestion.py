@@ -28,7 +28,8 @@ DeferredRead = tuple[Origin, GroupId, bytes]
 
 
 class Congestion:
-    """The congested connections of a node, and the reads that wait for them."""
+    """Tracks the connections that have too many unsent answers, and postpones the reads whose answers would
+    go to these connections."""
 
     __slots__ = ("_deferred", "_node", "congested")
 
@@ -53,14 +54,16 @@ class Congestion:
         clients.setdefault(origin.connection, deque()).append((origin, group, record))
 
     def change(self, node: NodeId, connection: int, is_congested: bool) -> None:
-        """A connection has become congested, or free again."""
+        """Records whether a connection is congested, which means that too many answers wait to be sent on it.
+        For the link to another node, ``node`` is that node and ``connection`` is ``PEER``."""
         if is_congested:
             self.congested.add((node, connection))
         else:
             self.congested.discard((node, connection))
 
     def closed(self, node: NodeId, connection: int) -> None:
-        """Drops the deferred reads of a connection that has closed. Its clients will send them again."""
+        """Drops the reads that were postponed because a connection was congested, now that it has closed. The
+        clients will send them again."""
         self.congested.discard((node, connection))
         self._deferred.pop((node, connection), None)
 
@@ -70,8 +73,9 @@ class Congestion:
         return bool(self._deferred) and not self.congested.issuperset(self._deferred)
 
     def resumed(self) -> list[DeferredRead]:
-        """Removes and returns up to ``RESUMED_A_ROUND`` deferred reads for each connection that is no longer
-        congested."""
+        """Removes and returns the postponed reads whose connections are no longer congested, as (origin,
+        group, encoded query), for the caller to submit again. Returns at most ``RESUMED_A_ROUND`` reads for
+        each connection."""
         resumed: list[DeferredRead] = []
         for way in [deferred_way for deferred_way in self._deferred if deferred_way not in self.congested]:
             clients = self._deferred[way]

@@ -26,7 +26,8 @@ CONNECTION_BITS: Final = 30
 
 
 class Forwarding:
-    """Forwarded requests of this node's clients."""
+    """Forwards requests to the nodes that lead their groups, and matches the answers to the requests. It also
+    tracks which other nodes are reachable."""
 
     __slots__ = (
         "_base",
@@ -40,7 +41,8 @@ class Forwarding:
     )
 
     def __init__(self, boot_id: bytes) -> None:
-        """``boot_id`` is a random id that is new at each start of this node."""
+        """``boot_id`` is a random id that is new at each start of this node. It goes into the connection
+        numbers of forwarded requests, so that answers from before a restart are recognised."""
         self._base: Final = int.from_bytes(boot_id[:4], "big") << CONNECTION_BITS
         self.connected_peers: Final[dict[NodeId, bytes]] = {}
         """Connected peers, with their boot ids."""
@@ -55,23 +57,29 @@ class Forwarding:
         self.leaders: dict[GroupId, NodeId] = {}
         """Leaders of groups without a replica here, as other nodes reported them."""
         self._pending: dict[NodeId, dict[tuple[int, int], tuple[Origin, GroupId]]] = {}
+        """The unanswered forwarded requests, by the node that got them and then by (connection, request
+        number)."""
         self._leaders_sent: dict[int, dict[GroupId, NodeId]] = {}
+        """For each client connection: the leader of each group that the client was last told about."""
 
     def external_number(self, connection: int) -> int:
-        """Converts a local connection's number, or a :class:`NodePart`, to the number used in requests that
-        are forwarded to other nodes. That number differs with each start of this node, so that late answers
-        from before a restart reach no new connection."""
+        """Converts a local connection's number, or the negative number of one of this node's components, to
+        the number used in requests that are forwarded to other nodes. That number differs with each start of
+        this node, so that late answers from before a restart reach no new connection."""
         return connection + self._base if connection >= 0 else connection - self._base
 
     def local_number(self, number: int) -> int | None:
-        """The inverse of :meth:`external_number`; None for a number from another boot."""
+        """Converts the connection number in the answer to a forwarded request back to the local connection's
+        number. Returns None if the request was forwarded before this node last restarted."""
         connection = abs(number) - self._base
         if not 0 <= connection < 1 << CONNECTION_BITS:
             return None
         return connection if number >= 0 else -connection
 
     def forward(self, origin: Origin, group: GroupId, record: bytes, leader: NodeId, outbox: Outbox) -> bool:
-        """Forwards a request. False if the leader's node is not connected, or silent."""
+        """Sends the encoded request ``record`` to the node ``leader``, and tells the client which node that
+        is. Returns False, without sending anything, if that node is not connected or has stopped
+        responding."""
         if leader not in self.connected_peers or leader in self._silent:
             return False
         connection, request = origin.connection, origin.request
@@ -114,7 +122,8 @@ class Forwarding:
         return reached[0] if reached else None
 
     def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
-        """A peer has connected."""
+        """Records that ``node`` has connected, so that requests may be forwarded to it. ``levels`` is the
+        range of feature levels that its release supports."""
         self.connected_peers[node] = self.working_peers[node] = boot_id
         self.levels[node] = levels
 
@@ -159,7 +168,8 @@ class Forwarding:
                 outbox.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))
 
     def closed(self, connection: int) -> None:
-        """Forgets a client's connection."""
+        """Forgets the forwarded requests of a client connection that has closed, so that their answers are
+        ignored."""
         self._leaders_sent.pop(connection, None)
         for under_way in self._pending.values():
             for key in [key for key in under_way if key[0] == connection]:

@@ -25,7 +25,8 @@ _KIND_MAX: Final = EntryKind.NO_OP
 
 
 def encode_record(entry: Entry) -> bytes:
-    """The entry's record. Encodes it at the first call and keeps it as ``entry.record``."""
+    """Returns a log entry's bytes, with a checksum, as they are stored and sent to other nodes. The bytes are
+    cached in ``entry.record``."""
     record = entry.record
     if record is None:
         covered = _HEAD.pack(entry.term, entry.index, entry.kind) + entry.data
@@ -34,8 +35,8 @@ def encode_record(entry: Entry) -> bytes:
 
 
 def decode_record(record: bytes) -> Entry:
-    """The entry in a record. Raises :class:`StoreDamaged` if the record is too short, its checksum is wrong
-    or its kind is unknown."""
+    """Decodes a log entry from the bytes in which it is stored or sent. Raises :class:`StoreDamaged` if they
+    are too short, their checksum is wrong or the entry's kind is unknown."""
     if len(record) < RECORD_OVERHEAD_BYTES:
         raise StoreDamaged(f"a log record is too short: {len(record)} bytes")
     term, index, kind = record_term(record), Index(u64_at(record, _INDEX_AT)), record[_KIND_AT]
@@ -47,5 +48,5 @@ def decode_record(record: bytes) -> Entry:
 
 
 def record_term(record: bytes) -> Term:
-    """A record's term. The caller has verified the checksum."""
+    """Reads the Raft term from an encoded log entry. Verifying the checksum is left to the caller."""
     return Term(u64_at(record, _CRC_BYTES))

@@ -46,8 +46,8 @@ _URGENT = frozenset(
 
 
 class Keepalives:
-    """The reply that this round builds for one keepalive: which leases are confirmed, gone, or affected by a
-    slot move."""
+    """The reply to one keepalive of a client, to which each group adds its result: the session's lease is
+    confirmed, the session is gone, or a slot move delays the confirmation."""
 
     __slots__ = ("confirmed", "gone", "moving")
 
@@ -55,8 +55,8 @@ class Keepalives:
         self.confirmed: list[list[int]] = []
         self.gone: list[list[int]] = []
         self.moving: list[list[int]] = []
-        """Registrations whose confirmation waits for a newer shard map at the client. Only clients that can
-        follow slots get this list."""
+        """The registrations that are confirmed only once the client has a newer shard map. Only clients whose
+        release can keep a session across slot moves get this list."""
 
     def frames(self, number: int) -> Iterator[bytes]:
         """Yields the reply to the keepalive ``number``, split into frames within the size limit."""
@@ -69,7 +69,8 @@ class Keepalives:
 
 
 class Outbox:
-    """The messages of one round."""
+    """Collects everything that one round sends to clients, to other nodes and to the node's log, and hands it
+    to the driver as effects."""
 
     __slots__ = (
         "_answer_count",
@@ -107,7 +108,7 @@ class Outbox:
         of its answer."""
         self.effects = Effects()
         self.event_bytes: Final[dict[int, int]] = {}
-        """The bytes of new events that this round sends to each connection."""
+        """For each client connection: the bytes of new watch events that this round sends to it."""
         self._beats: dict[NodeId, list[bytes]] = {}
         self._answers: dict[int, AnswerWriter] = {}
         self._answer_count = 0
@@ -122,8 +123,8 @@ class Outbox:
         added during the delivery wait for the next round."""
 
     def answer(self, origin: Origin, answer: bytes) -> None:
-        """Sends an answer to where the request came from: a client's connection here or on another node, or a
-        part of this node. Node 0 stands for no receiver."""
+        """Sends an encoded answer to ``origin``: a client's connection on this or another node, or a
+        component of this node. The answer is discarded if the origin's node is 0."""
         node, connection, request = origin
         if node != self._node:
             if node:
@@ -159,7 +160,8 @@ class Outbox:
         sections.append((priority, data))
 
     def raft(self, node: NodeId, group: GroupId, message: Message) -> None:
-        """Sends a replica's message to its receiver's node."""
+        """Sends a consensus message of ``group`` to ``node``, which runs the receiving replica. The
+        heartbeats of all groups for one node are combined into one section."""
         if message.kind in BEATS:
             beats = self._beats.get(node)
             if beats is None:
@@ -206,9 +208,9 @@ class Outbox:
         return reply
 
     def expect_answers(self, groups: int) -> None:
-        """Announces how many groups are about to send answers. The more there are, the more answers are
-        collected before any are sent early: small batches of answers would make clients send small batches of
-        requests in return."""
+        """Sets how many answers must accumulate before they are sent in the middle of a round. The threshold
+        grows with ``groups``, the number of groups that are about to answer, because small batches of answers
+        would make clients send small batches of requests in return."""
         # In compiled code, max() is fast only with two arguments.
         parts = max(min(groups, EARLY_GROUPS), groups // EARLY_GROUPS)
         self._early_min = self._answers_early * max(1, parts)
@@ -221,13 +223,15 @@ class Outbox:
             self.send(Effects(clients=self._take_answers()))
 
     def _take_answers(self) -> dict[int, list[bytes]]:
-        """Returns the frames with all answers so far, by connection, and starts a new collection."""
+        """Removes the answers that were collected for this node's clients, and returns them as encoded
+        frames, by connection number."""
         answers, self._answers, self._answer_count = self._answers, {}, 0
         return {connection: given.frames() for connection, given in answers.items()}
 
     def take_peers(self) -> dict[NodeId, list[tuple[int, bytes]]]:
-        """Returns the messages for peers so far, except confirmations of keepalives, and starts a new
-        collection."""
+        """Removes and returns the messages that were collected for other nodes, as (priority, encoded
+        section) by node. Replies to forwarded keepalives are not included; they are encoded at the end of the
+        round."""
         self._join_beats()
         peers, self.effects.peers = self.effects.peers, {}
         return peers
@@ -240,7 +244,8 @@ class Outbox:
         self._beats = {}
 
     def take(self) -> Effects:
-        """Returns everything that was collected, encoded, and starts a new collection."""
+        """Returns all messages, answers and log lines of this round as effects for the driver, and empties
+        the outbox."""
         self._join_beats()
         if self._keepalives:
             self._confirm_keepalives()

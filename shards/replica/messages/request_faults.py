@@ -13,8 +13,9 @@ from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 
 
 def contain(alarm: Callable[[str], object], what: str, error: Exception) -> str:
-    """Logs an unexpected error in the request that ``what`` describes, and returns the error message for the
-    client. Errors of the store are raised again, because they must stop the node."""
+    """Keeps an unexpected error in one request from stopping the node. Logs ``error`` by calling ``alarm``,
+    with ``what`` as the request's description, and returns the error message for the client. Errors of the
+    store are raised again, because they must stop the node."""
     if isinstance(error, (StoreFailed, StoreDamaged)):
         raise error
     trace = "".join(format_exception(error))

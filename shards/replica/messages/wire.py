@@ -26,7 +26,8 @@ from quorate.shards.replica.messages.log_record import decode_record, encode_rec
 
 
 class PeerFrameKind:
-    """Kinds of frames between nodes. Never renumber."""
+    """The type codes of the frames that nodes send each other. Never renumber them, because other releases
+    use the same codes."""
 
     HELLO: Final = 1
     """The first frame of the node that has dialled."""
@@ -35,6 +36,7 @@ class PeerFrameKind:
     REFUSED: Final = 3
     """The last frame of a connection, from either node: a code and a text."""
     SECTIONS: Final = 4
+    """The usual frame: a series of typed messages, each with a :class:`SectionKind`."""
     FOUNDING: Final = 5
     """Announces the configuration with which the sender was started, so that a new cluster can form; see
     ``bootstrap.py``."""
@@ -45,17 +47,20 @@ class PeerFrameKind:
     ADMITTED: Final = 8
     """The reply to JOIN."""
     PIECE: Final = 9
-    """A part of a section: ``lane u64 | is last u8 | bytes``. Pieces of different lanes may alternate. Like
-    MARK, it is sent only to peers whose greeting has the feature ``PACING``."""
+    """A part of a section: ``lane u64 | is last u8 | bytes``. A lane is a stream of sections that keep their
+    order, and pieces of different lanes may alternate. Like MARK, it is sent only to peers whose greeting has
+    the feature ``PACING``."""
     MARK: Final = 10
-    """Asks for a RECEIPT, see ``window.py``. It has no payload."""
+    """Asks the receiver to acknowledge all earlier frames with a RECEIPT, for flow control; see
+    ``window.py``. It has no payload."""
     RECEIPT: Final = 11
     """Everything before the oldest unanswered MARK has arrived. The payload is the shortest round trip that
     the sender knows, in µs, as a u64; 0 if it knows none."""
 
 
 class SectionKind:
-    """Kinds of sections. Never renumber."""
+    """The type codes of the sections in a frame between nodes. Never renumber them, because other releases
+    use the same codes."""
 
     RAFT: Final = 1
     """One Raft message."""
@@ -85,12 +90,15 @@ class SectionKind:
     REPORT: Final = 21
     """The groups that a node leads, see :mod:`quorate.shards.engine.balancing.reports`."""
     TRACES: Final = 22
-    """The trace contexts of the FORWARD that follows. Only to nodes that know level 4."""
+    """The trace contexts of the forwarded request that follows. It is sent only to nodes that support feature
+    level 4."""
     WITHDRAWN: Final = 23
-    """A connection is closed, or its rights have changed: none of its requests that were forwarded before may
-    begin any more. Only to nodes that know level 5."""
+    """Tells the receiver to drop a client connection's forwarded requests that it has not logged yet, because
+    the connection has closed or its rights have changed. It is sent only to nodes that support feature level
+    5."""
     OBSTACLE: Final = 24
-    """Follows a REPORT in a cluster with ``groups = "auto"``: why the groups should not double now."""
+    """Follows a REPORT in a cluster with ``groups = "auto"``: why the number of groups should not double
+    now."""
     DELAYS: Final = 25
     """A node's waits for its disk and CPU, see ``shards/engine/balancing/delays.py``. From level 13 on."""
     ROOM: Final = 26
@@ -132,13 +140,14 @@ def frame(kind: int, payload: bytes) -> bytes:
 
 
 def section(kind: int, payload: bytes) -> bytes:
-    """Encodes one section of a SECTIONS frame: its kind, its length and its payload."""
+    """Encodes one section for a frame to another node: its :class:`SectionKind`, its length and its
+    payload."""
     return SECTION_HEADER.pack(kind, len(payload)) + payload
 
 
 def sections(payload: bytes) -> Iterator[tuple[int, bytes]]:
-    """Kind and payload of each section in a SECTIONS frame. Raises :class:`ProtocolError` at a section that
-    is cut off, after yielding those before it."""
+    """Splits the payload of a frame from another node into its sections, and yields (kind, payload) for each.
+    Raises :class:`ProtocolError` at a truncated section, after yielding the sections before it."""
     at = 0
     while at < len(payload):
         stop = section_end(payload, at)
@@ -147,8 +156,8 @@ def sections(payload: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def section_end(payload: bytes, at: int) -> int:
-    """End of the section that begins at ``at`` in a SECTIONS frame. Raises :class:`ProtocolError` if it is
-    cut off."""
+    """Returns the offset just after the section that begins at the offset ``at`` of a frame's payload. Raises
+    :class:`ProtocolError` if the section is truncated."""
     begin = at + SECTION_HEADER_BYTES
     if begin > len(payload):
         raise ProtocolError("a section's header is cut off")
@@ -159,12 +168,13 @@ def section_end(payload: bytes, at: int) -> int:
 
 
 def lane_of(data: bytes) -> bytes:
-    """Returns the key of the lane in which an encoded section is sent. Sections in the same lane keep their
-    order.
+    """Returns a key that identifies the lane of the encoded section ``data``. A lane is a stream of sections
+    to another node that keep their order; sections of different lanes may overtake each other.
 
-    There is a lane for each group's consensus messages, for each client connection's requests, for the
-    answers to each connection, and for each other kind of section. A request shares its lane with the TRACES
-    before it and the WITHDRAWN after it.
+    There is a lane for each group's consensus messages, for each client connection's forwarded requests, for
+    the answers to each connection, and for each other kind of section. A request shares its lane with its
+    trace contexts, which must precede it, and with the notice that its connection has closed, which must
+    follow it.
     """
     kind = data[0]
     if kind == SectionKind.RAFT:
@@ -177,13 +187,14 @@ def lane_of(data: bytes) -> bytes:
 
 
 def is_submission(data: bytes) -> bool:
-    """Whether a RAFT section has a NOPaxos leader's message to its sequencer."""
+    """Whether an encoded section with a consensus message carries a NOPaxos leader's proposal to the
+    sequencer, which numbers proposals and sends them to all replicas."""
     return data[SECTION_HEADER_BYTES + _KIND_AT] == MessageKind.SUBMIT
 
 
 def encode_raft(group: GroupId, message: Message) -> bytes:
-    """The RAFT section for a message. Entries are sent as the records that are also stored, and encoded
-    once."""
+    """Encodes a group's consensus message as a section for another node. Its log entries are sent in the
+    format in which they are stored, so each entry is encoded only once."""
     entries = message.entries
     if not entries:
         return _RAFT_SECTION.pack(
@@ -250,18 +261,21 @@ def are_alike(one: Message, other: Message) -> bool:
 
 
 def readdressed(section: bytes, receiver: ReplicaId) -> bytes:
-    """A copy of a RAFT section for another receiver."""
+    """Returns a copy of an encoded consensus message with ``receiver`` as its receiving replica. This saves
+    encoding the same message again for each follower."""
     return section[:_RECEIVER_AT] + receiver.to_bytes(8, "big") + section[_RECEIVER_AT + 8 :]
 
 
 def decode_raft(payload: bytes) -> tuple[GroupId, Message]:
-    """Group and message in the payload of a RAFT section. Raises :class:`ProtocolError`, also if an entry
-    fails its checksum or there is a gap between entries."""
+    """Decodes the payload of a section that carries one consensus message, and returns (group, message).
+    Raises :class:`ProtocolError` if it is malformed, if a log entry fails its checksum, or if the entries'
+    indexes have a gap."""
     return raft_at(payload, 0, len(payload))
 
 
 def raft_at(data: bytes, at: int, end: int) -> tuple[GroupId, Message]:
-    """Like :func:`decode_raft`, for the payload ``data[at:end]``."""
+    """Decodes the consensus message in ``data[at:end]`` without copying that slice, and returns (group,
+    message). Raises :class:`ProtocolError` if the message or one of its log entries is malformed."""
     if end - at < RAFT_BYTES:
         raise ProtocolError(f"a Raft message of {end - at} bytes is too short")
     kind, flags, count = data[at + _KIND_AT], data[at + _FLAGS_AT], u32_at(data, at + _COUNT_AT)
@@ -300,7 +314,8 @@ def _message_at(data: bytes, at: int, entries: tuple[Entry, ...]) -> Message:
 
 
 def encode_beat(group: GroupId, message: Message) -> bytes:
-    """Encodes a heartbeat or its reply, for a HEARTBEATS section."""
+    """Encodes one group's heartbeat or heartbeat reply, as an item of the section that carries the heartbeats
+    of all groups to a node."""
     return _RAFT.pack(
         group,
         message.kind,
@@ -319,8 +334,9 @@ def encode_beat(group: GroupId, message: Message) -> bytes:
 
 
 def decode_beats(payload: bytes) -> Iterator[tuple[GroupId, Message]]:
-    """Groups and messages in the payload of a HEARTBEATS section. Raises :class:`ProtocolError` at a
-    malformed one, after yielding those before it."""
+    """Decodes the section that carries the heartbeats and heartbeat replies of many groups, and yields
+    (group, message) for each. Raises :class:`ProtocolError` at a malformed message, after yielding the
+    messages before it."""
     if len(payload) % RAFT_BYTES:
         raise ProtocolError(f"a HEARTBEATS section of {len(payload)} bytes is cut off")
     at = 0
@@ -352,13 +368,16 @@ def _entries(data: bytes, at: int, end: int, previous: int, count: int) -> tuple
 
 
 def encode_forward_section(connection: int, request: int, group: GroupId, record: bytes) -> bytes:
-    """The FORWARD section for a client's operation. The answer will repeat ``connection`` and ``request``."""
+    """Encodes the section that forwards a client's request ``record`` to the node that leads ``group``. The
+    answer will repeat the numbers ``connection`` and ``request``, so that this node can pass it on to the
+    client."""
     size = _FORWARD.size + len(record)
     return _FORWARD_SECTION.pack(SectionKind.FORWARD, size, connection, request, group) + record
 
 
 def decode_forward_section(payload: bytes) -> tuple[int, int, GroupId, bytes]:
-    """Connection, request, group and record of a FORWARD section. Raises :class:`ProtocolError`."""
+    """Decodes a client's request that another node has forwarded. Returns (connection number, request number,
+    group, encoded record). Raises :class:`ProtocolError` if the payload is malformed."""
     try:
         connection, request, group = _FORWARD.unpack_from(payload)
     except struct.error:
@@ -367,12 +386,14 @@ def decode_forward_section(payload: bytes) -> tuple[int, int, GroupId, bytes]:
 
 
 def encode_answer_section(connection: int, request: int, answer: bytes) -> bytes:
-    """The ANSWER section for a forwarded operation."""
+    """Encodes the section that returns ``answer`` to the node that forwarded a request. ``connection`` and
+    ``request`` are the numbers that came with the request."""
     return _ANSWER_SECTION.pack(SectionKind.ANSWER, _ANSWER.size + len(answer), connection, request) + answer
 
 
 def decode_answer_section(payload: bytes) -> tuple[int, int, bytes]:
-    """Connection, request and answer of an ANSWER section. Raises :class:`ProtocolError`."""
+    """Decodes another node's answer to a request that this node forwarded. Returns (connection number,
+    request number, encoded answer). Raises :class:`ProtocolError` if the payload is malformed."""
     if len(payload) < _ANSWER.size + ANSWER_HEADER.size:
         raise ProtocolError("the answer to a forwarded operation is cut off")
     connection, request = _ANSWER.unpack_from(payload)
@@ -385,7 +406,9 @@ def encode_traces_section(connection: int, request: int, contexts: bytes) -> byt
 
 
 def decode_traces_section(payload: bytes) -> tuple[int, int, bytes]:
-    """Connection, request and contexts of a TRACES section. Raises :class:`ProtocolError`."""
+    """Decodes the section that precedes a forwarded request if the client uses distributed tracing. Returns
+    (connection number, request number, concatenated trace contexts). Raises :class:`ProtocolError` if the
+    payload is malformed."""
     if len(payload) < _ANSWER.size:
         raise ProtocolError("the traces of a forwarded operation are cut off")
     connection, request = _ANSWER.unpack_from(payload)
@@ -399,8 +422,9 @@ def encode_withdrawn_section(connection: int) -> bytes:
 
 
 def decode_withdrawn_section(payload: bytes) -> int:
-    """Decodes a WITHDRAWN section: returns the client connection whose forwarded requests are to be dropped.
-    Raises :class:`ProtocolError`."""
+    """Decodes another node's notice that one of its client connections has closed or changed its rights.
+    Returns the number of that connection, whose forwarded requests must be dropped unless they are logged
+    already. Raises :class:`ProtocolError` if the payload is malformed."""
     if len(payload) != _WITHDRAWN.size:
         raise ProtocolError(f"a WITHDRAWN section of {len(payload)} bytes")
     connection: int = _WITHDRAWN.unpack(payload)[0]
@@ -429,7 +453,8 @@ def encode_read_reply(group: GroupId, number: int, index: Index) -> bytes:
 
 
 def decode_read_reply(payload: bytes) -> tuple[GroupId, int, Index]:
-    """Group, number and index in a READ_REPLY section. Raises :class:`ProtocolError`."""
+    """Decodes a leader's reply to a follower's request for the commit index. Returns (group, number of the
+    request, commit index). Raises :class:`ProtocolError` if the payload is malformed."""
     if len(payload) != _READ_REPLY.size:
         raise ProtocolError(f"a READ_REPLY section of {len(payload)} bytes")
     group, number, index = _READ_REPLY.unpack(payload)

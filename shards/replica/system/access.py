@@ -15,7 +15,8 @@ from quorate.primitives.wire.codec import pack, unpack
 
 
 class Right:
-    """The rights that a role can grant. Never renumber: they are in logs."""
+    """The rights that a role can grant. Each includes the lower rights. Never renumber them, because the
+    numbers are stored in group 0."""
 
     NONE: Final = 0
     READ: Final = 1
@@ -49,7 +50,8 @@ class Grant(NamedTuple):
 
     @property
     def scope(self) -> tuple[Any, ...]:
-        """The primitives that the right covers. A role has one right for each scope."""
+        """The (namespace, type, name, is_prefix) that selects the primitives to which this permission
+        applies. A role has at most one right for each such tuple."""
         return self[1:]
 
     @property
@@ -78,7 +80,8 @@ EVERYTHING: Final = Grant(Right.ADMIN, None, ANY_TYPE, "", True)
 
 
 class Token(NamedTuple):
-    """The cluster's record of a token, which never includes the token itself."""
+    """The data that the cluster stores about an access token, such as its id, its user and a hash of its
+    secret. The secret itself is never stored."""
 
     id: str
     """The public part of the token."""
@@ -98,12 +101,13 @@ stays until an administrator revokes it."""
 
 
 def expiries(settings: Mapping[str, Any]) -> dict[str, int]:
-    """When tokens expire, by their ids. Some may be revoked already."""
+    """Reads from the cluster's settings when access tokens expire. Returns seconds since 1970 by token id.
+    The result may include tokens that were revoked."""
     return {name.removeprefix(EXPIRY): at for name, at in settings.items() if name.startswith(EXPIRY)}
 
 
 class Access(NamedTuple):
-    """One version of all users, roles and tokens. Never changed."""
+    """An immutable snapshot of the cluster's access control: all users, roles and tokens."""
 
     is_on: bool
     """Whether access control is enabled."""
@@ -123,9 +127,8 @@ class Access(NamedTuple):
         return at is not None and at <= now_s
 
     def grants_of(self, user: str) -> tuple[Grant, ...] | None:
-        """The grants of a user's roles; None if there is no such user. Roles that do not exist permit
-        nothing.
-        """
+        """Returns the permissions of all of a user's roles; None if there is no such user. Roles that do not
+        exist permit nothing."""
         roles = self.users.get(user)
         if roles is None:
             return None
@@ -149,12 +152,14 @@ def digest_of(access: Access) -> bytes:
 
 
 def right_for(grants: Iterable[Grant], namespace: str, type: int, name: str) -> int:
-    """The highest right that ``grants`` give for a primitive."""
+    """Returns the highest :class:`Right` (none, read, write or admin) that the permissions ``grants`` give
+    for the primitive with this namespace, type and name."""
     return max((grant.right for grant in grants if grant.covers(namespace, type, name)), default=Right.NONE)
 
 
 def right_for_all(grants: Iterable[Grant]) -> int:
-    """The highest right that ``grants`` give for everything."""
+    """Returns the highest :class:`Right` (none, read, write or admin) among those permissions in ``grants``
+    that apply to all namespaces, types and names."""
     return max((grant.right for grant in grants if grant.is_for_all), default=Right.NONE)
 
 
@@ -179,22 +184,24 @@ def row_key(kind: int, name: str) -> bytes:
 
 
 def encode_user(roles: Iterable[str]) -> bytes:
-    """Encodes a user's row."""
+    """Encodes the value that group 0 stores for a user: the names of the user's roles."""
     return pack(list(roles))
 
 
 def encode_role(grants: Iterable[Grant]) -> bytes:
-    """Encodes a role's row."""
+    """Encodes the value that group 0 stores for a role: the role's permissions."""
     return pack([list(grant) for grant in grants])
 
 
 def encode_token(token: Token) -> bytes:
-    """Encodes a token's row."""
+    """Encodes the value that group 0 stores for an access token: all fields but the id, which is in the row's
+    key."""
     return pack(list(token[1:]))
 
 
 def user_of_token(row: bytes) -> str:
-    """The user in a token's row."""
+    """Returns the name of the user who owns an access token, from the value that group 0 stores for the
+    token."""
     return str(unpack(row)[0])
 
 

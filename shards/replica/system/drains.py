@@ -18,7 +18,8 @@ SLOW: Final = "slow"
 
 
 class SlowMark(NamedTuple):
-    """Records which host the balancer has drained for being slow. This is the value of ``Setting.SLOW``."""
+    """Records which host the balancer has drained for being slow: the host's nodes lead a group only if no
+    other node can. It is stored in the cluster setting ``slow``."""
 
     node: int = 0
     """The node whose host is drained for being slow; 0: none."""
@@ -27,8 +28,9 @@ class SlowMark(NamedTuple):
 
 
 def slow_mark(state: ClusterState) -> SlowMark:
-    """Reads from the cluster's settings which host the balancer has drained for being slow. The result's node
-    is 0 if there is none."""
+    """Reads from the cluster's settings which host the balancer has drained, that is, relieved of its
+    leaderships, for being slow. The result's ``node`` is a node on that host, or 0 if there is no such
+    host."""
     node, times = state.settings.get(Setting.SLOW, (0, 0))
     return SlowMark(node, times)
 
@@ -43,7 +45,8 @@ def on_same_hosts(state: ClusterState, nodes: Iterable[int]) -> list[NodeId]:
 
 
 def drained_nodes(state: ClusterState | None) -> dict[NodeId, str]:
-    """Maps each drained node to the reason why it is drained: :data:`MANUAL` or :data:`SLOW`."""
+    """Returns the drained nodes, which lead a group only if no other node can. Each node maps to the reason:
+    ``manual`` if an administrator drained its host, or ``slow`` if the balancer did."""
     if state is None:
         return {}
     drained = dict.fromkeys(on_same_hosts(state, [slow_mark(state).node]), SLOW)
@@ -52,7 +55,9 @@ def drained_nodes(state: ClusterState | None) -> dict[NodeId, str]:
 
 
 def preferred_leader(placed: tuple[PlacedReplica, ...], drained: Container[NodeId]) -> NodeId:
-    """The node of a group's first voter that is not drained, or else of its first replica."""
+    """Returns the node that should lead a group whose replicas are ``placed``. That is the node of the first
+    voter that is not in ``drained``, the nodes that should not lead. If all voters are drained, it is the
+    node of the first replica."""
     for replica in placed:
         if replica.role == ReplicaRole.VOTER and replica.node not in drained:
             return replica.node

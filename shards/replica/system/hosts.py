@@ -20,7 +20,8 @@ KUBERNETES_HOST: Final = "kubernetes-host"
 
 
 def host_of_node(name: str) -> str:
-    """The name of the first node on the same host."""
+    """Returns the name that identifies the host of the node ``name``. A host's nodes are called ``n1``,
+    ``n1+2``, ``n1+3`` and so on, and the result is ``n1`` for all of them."""
     return name.partition("+")[0]
 
 
@@ -30,7 +31,9 @@ def process_name(host: str, number: int) -> str:
 
 
 def suffix_of(name: str) -> str:
-    """``+k`` for a host's node *k*, which is also the name of its directory. Empty for the first."""
+    """Returns the end of a node's name that distinguishes it from other nodes on its host: ``+2`` for
+    ``n1+2``, and an empty string for the host's first node, ``n1``. The suffix also names the node's
+    directory."""
     return name.removeprefix(host_of_node(name))
 
 
@@ -43,7 +46,8 @@ def members_by_host(state: ClusterState) -> dict[str, list[Member]]:
 
 
 def with_its_processes(state: ClusterState, member: Member) -> list[Member]:
-    """Returns the member and, if it is the first node of its host, the other nodes on that host."""
+    """Returns a list that begins with ``member``. If that is the first of several nodes on one host, such as
+    ``n1``, the host's other nodes follow: ``n1+2``, ``n1+3`` and so on."""
     name = state.shard_map.nodes[member.node].name
     others = members_by_host(state).get(name, [])
     return [member, *[other for other in others if other.node != member.node]]

@@ -34,8 +34,9 @@ FORMER_LEVELS: Final = Levels(LEVEL_MIN, LEVEL_MIN)
 def obstacle_to_level(
     state: ClusterState, here: NodeId, connected: Mapping[NodeId, Levels], level: int
 ) -> str:
-    """Why the cluster's level cannot be raised to ``level``, in one line; empty if it can. Every node must be
-    ``connected`` to this one and know the level, except nodes that are lost for good."""
+    """Returns one line that says why the cluster's feature level cannot be raised to ``level``; empty if it
+    can. ``here`` is this node, and ``connected`` has the levels that each connected node supports. Every node
+    must be connected and support the level, except nodes that are lost for good."""
     if not OWN_LEVELS.know(level):
         return f"this release knows levels {LEVEL_MIN} to {LEVEL}, not {level}"
     for node, info in sorted(state.shard_map.nodes.items()):

@@ -60,8 +60,9 @@ _SLOT: Final = struct.Struct(">II")
 
 
 class _Facts(NamedTuple):
-    """The row of the cluster's identity and counters. Below level 2 only the first six fields are stored, and
-    below level 5 all fields but the last."""
+    """The row in group 0 that holds the cluster's identity, its feature level, and the counters from which
+    new ids are drawn. For older releases' sake, only the first six fields are stored below feature level 2,
+    and all but the last below level 5."""
 
     version: int
     cluster_id: bytes
@@ -96,7 +97,8 @@ def _refused(text: str) -> Result:
 
 
 class SystemMachine(Machine):
-    """The state of group 0."""
+    """The state machine of group 0. It stores the cluster's nodes, placements, slot owners, settings and
+    users."""
 
     TYPE: ClassVar[int] = Type.SYSTEM
     NAME: ClassVar[str] = "system"
@@ -458,16 +460,22 @@ def _assign(ctx: Context, move: SlotMove) -> None:
 
 
 def _with_level(ctx: Context, facts: _Facts, level: int) -> _Facts:
-    """Returns ``facts`` with the feature level raised to ``level``, and adds the counters and settings that
-    the new level needs."""
+    """Returns ``facts``, the row with the cluster's identity and id counters, with the feature level raised
+    to ``level``. Also fills in the counters, and stores the settings, that the new level needs. The caller
+    saves the row."""
     if facts.level < LEVEL_OF_ENTRIES <= level:
         facts = facts._replace(former_level=facts.level)
     return facts._replace(level=level) if facts.level > LEVEL_MIN else _with_counters(ctx, facts, level)
 
 
 def _with_counters(ctx: Context, facts: _Facts, level: int) -> _Facts:
-    """Adds the counters and settings that level 2 needs. Until then no node, group or replica has changed, so
-    the placements still show how the cluster was bootstrapped."""
+    """Upgrades a cluster from feature level 1, at which its nodes and groups cannot change, to ``level``.
+
+    Returns ``facts``, the row with the cluster's identity, with the new level, the next node id and the
+    initial number of groups. Also stores the number of replicas and the placement of leaders as settings,
+    unless they are the defaults. These can be inferred from the current state, because no node, group or
+    replica has changed since the bootstrap.
+    """
     last = next(iter(ctx.table(NODES).scan(reverse=True)), None)
     next_node = 1 if last is None else int.from_bytes(last[0], "big") + 1
     nodes = sum(1 for _ in ctx.table(NODES).scan())
@@ -503,7 +511,7 @@ def _save_member(ctx: Context, member: Member) -> None:
 
 
 def _placed(view: View, group: GroupId) -> tuple[PlacedReplica, ...]:
-    """The replicas of a group; none if it does not exist."""
+    """Reads a group's placement from group 0's tables. Returns an empty tuple if the group does not exist."""
     row = view.view(GROUPS).get(U32.pack(group))
     return () if row is None else _decode_placed(row)
 

@@ -21,8 +21,9 @@ Labels = tuple[tuple[str, str], ...]
 def whole_labels(
     labels: Labels, machines: Mapping[str, Iterable[int]], services: Mapping[str, str]
 ) -> Labels:
-    """Returns a node's complete labels: the user's labels from ``labels``, and new ``machine:`` and
-    ``service:`` labels built from ``machines`` and ``services``."""
+    """Returns all (name, value) labels that a node publishes. These are the operator's labels from
+    ``labels``, a ``machine:<name>`` label with the versions of each user's state machine in ``machines``, and
+    a ``service:<name>`` label with the address of each endpoint in ``services``, such as the etcd API."""
     own = {f"{_MACHINE}{name}": ",".join(map(str, versions)) for name, versions in machines.items()}
     own.update({f"{_SERVICE}{name}": address for name, address in services.items()})
     others = set_by_users(dict(labels))
@@ -30,17 +31,20 @@ def whole_labels(
 
 
 def set_by_users(labels: Mapping[str, str]) -> Labels:
-    """The labels that came from ``--label``."""
+    """Returns the (name, value) labels that an operator gave a node with ``--label``, without the labels that
+    the node adds by itself."""
     return tuple(label for label in labels.items() if not label[0].startswith((_MACHINE, _SERVICE)))
 
 
 def service_of(labels: Labels, name: str) -> str:
-    """The address at which the node with these labels offers the service ``name``; empty if it does not."""
+    """The address at which the node with these labels offers the service ``name``, such as ``etcd``; empty if
+    it does not."""
     return dict(labels).get(f"{_SERVICE}{name}", "")
 
 
 def etcd_addresses(labels: Mapping[str, str]) -> dict[str, str]:
-    """The addresses of a node's etcd API, by namespace."""
+    """Reads from a node's labels where it serves the etcd API. Returns the address for each namespace that it
+    serves."""
     addresses = {}
     for label, address in labels.items():
         service, _, namespace = label.partition("/")

@@ -18,7 +18,8 @@ NOPAXOS: Final = "nopaxos"
 
 
 def ordering_of(state: ClusterState | None) -> str:
-    """The protocol of the cluster's data groups."""
+    """Returns the consensus protocol, ``raft`` or ``nopaxos``, of all groups other than group 0. It is
+    ``raft`` if ``state`` is None."""
     return RAFT if state is None else str(state.settings.get(Setting.ORDERING, RAFT))
 
 
@@ -34,7 +35,9 @@ def open_replica(
     *,
     unsynced: bool = False,
 ) -> Ordering:
-    """Opens a stored replica with the protocol that ``ordering`` names."""
+    """Creates a replica's consensus instance from its stored state. ``ordering`` names the protocol: ``raft``
+    or ``nopaxos``. ``unsynced`` means that the stored state may not be durable yet, as after a snapshot, so
+    that the replica sends nothing before the next sync."""
     protocol: Callable[..., Ordering] = Replica
     if ordering != RAFT:
         # Imported late, so that clusters with Raft never load NOPaxos.

@@ -57,7 +57,8 @@ class MissingReplica(NamedTuple):
 
 
 def machines_of(group: GroupId) -> Mapping[int, Machine]:
-    """The state machines of a group: only group 0 has the :class:`SystemMachine`."""
+    """Returns the state machines that a replica of ``group`` runs, by the number of the primitive type. Only
+    group 0 also has the :class:`SystemMachine`, which stores the cluster's state."""
     by_type = dict(machines())
     if group == SYSTEM_GROUP:
         by_type[SystemMachine.TYPE] = SystemMachine()
@@ -121,7 +122,9 @@ class Placement:
         return True
 
     def machines(self, group: GroupId) -> Mapping[int, Machine]:
-        """The state machines for a replica that opens here."""
+        """Returns the state machines, by the number of the primitive type, for a replica of ``group`` that
+        this node is opening. For group 0 they include a new :class:`SystemMachine`, from which this object
+        reads the cluster's state from then on."""
         if group != SYSTEM_GROUP:
             return self._machines
         by_type = machines_of(group)
@@ -171,7 +174,8 @@ class Placement:
         return missing
 
     def _first_slots(self, state: ClusterState, group: GroupId) -> list[int]:
-        """The slots that the group started with. Those it got or gave away later are in its log."""
+        """Returns the slots that the group owned at the cluster's bootstrap; none if it was created later. A
+        new replica starts with these slots, and learns of later slot moves from the group's log."""
         if not 0 < group <= state.initial_groups:
             return []
         if not self._slots:
@@ -183,8 +187,9 @@ class Placement:
 
 
 def _new_replica(group: GroupId, replica: ReplicaId, members: tuple[ReplicaId, ...]) -> StoredReplica:
-    """The stored form of a new replica. Unless it is one of its group's initial voters, it knows no member:
-    it learns them from the log, or from a snapshot."""
+    """Returns the initial stored state of a new replica. If the replica is one of the voters that its group
+    starts with, ``members`` lists these voters. Otherwise ``members`` is empty, and the replica learns the
+    members from the log or from a snapshot."""
     return StoredReplica(
         ReplicaIdentity(group, replica), Membership(incoming=members), HardState(), Index(0), _FIRST_EPOCH
     )

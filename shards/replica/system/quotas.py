@@ -29,8 +29,9 @@ _IDS: Final = "ids-"
 namespace that has reached a quota. The ids are split up to limit the size of each record."""
 _RESERVE: Final = "reserve-"
 """The setting ``reserve-<namespace>`` exists while the namespace has reached a quota of keys or bytes.
-Consumers may exceed such a quota. For each kind, the setting holds the usage at which they are refused too,
-or 0 until the usage was counted a second time."""
+Clients that connect with ``quota_reserve``, such as consumers of queues, may exceed such a quota. For each
+kind, the setting holds the usage at which they are refused too, or 0 until the usage was counted a second
+time."""
 _ALL: Final = (_QUOTA, _OVER, _LIMITS, _REACHED, _IDS, _RESERVE)
 IDS_A_RECORD: Final = 1200
 """The most ids of primitives in one setting, because a record's arguments are limited to 16 KiB."""
@@ -71,12 +72,13 @@ class Over(NamedTuple):
     watching: Refused | None
     """The error for new watches."""
     has_reserve: bool = False
-    """Whether consumers may still store data beyond the quota, because the namespace's reserve for them is
-    not used up."""
+    """Whether clients that connect with ``quota_reserve`` may still store data beyond the quota, because
+    their extra allowance is not used up."""
 
 
 class Refusals(NamedTuple):
-    """Why the calls of namespaces that have reached a quota are refused."""
+    """The errors that nodes currently give because namespaces have reached their quotas, indexed both by
+    primitive and by namespace."""
 
     primitives: Mapping[PrimitiveId, Over]
     """The refusals for each primitive whose namespace has reached a quota."""
@@ -85,12 +87,14 @@ class Refusals(NamedTuple):
 
 
 def of_quotas(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """The settings that concern quotas."""
+    """Returns those of the cluster's ``settings`` that define namespaces' quotas, or record that quotas are
+    reached."""
     return {name: value for name, value in settings.items() if name.startswith(_ALL)}
 
 
 def quota_records(settings: Mapping[str, Any], namespace: str, limits: Mapping[str, int]) -> list[bytes]:
-    """Encodes the records that give a namespace these quotas, by kind, and no others."""
+    """Encodes the records for group 0 that replace all quotas of a namespace with ``limits``, which maps a
+    resource, such as ``keys`` or ``bytes``, to its limit. ``settings`` are the cluster's current settings."""
     others = {kind: limit for kind, limit in limits.items() if kind != Kind.KEYS}
     records = [setting_record(_QUOTA + namespace, limits.get(Kind.KEYS))]
     if others or _LIMITS + namespace in settings:
@@ -99,7 +103,8 @@ def quota_records(settings: Mapping[str, Any], namespace: str, limits: Mapping[s
 
 
 def quotas(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
-    """The quotas of each namespace that has any, by kind."""
+    """Reads all quotas from the cluster's settings, as ``{namespace: {resource: limit}}``. The resources are
+    ``keys``, ``bytes``, ``waiting_calls`` and ``watches``."""
     by_namespace: dict[str, dict[str, int]] = {}
     for name, value in settings.items():
         if name.startswith(_QUOTA):
@@ -112,9 +117,10 @@ def quotas(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
 def reached_records(
     settings: Mapping[str, Any], namespace: str, used: Mapping[str, int], ids: Collection[PrimitiveId]
 ) -> list[bytes]:
-    """Encodes the records that publish which quotas a namespace has reached. ``used`` has the usage for
-    exactly the kinds of quota that are reached, and ``ids`` has the namespace's primitives. Returns only
-    records that change a setting."""
+    """Encodes the records for group 0 that tell all nodes which quotas a namespace has reached. ``used`` maps
+    each resource whose quota is reached, such as ``bytes``, to its usage. ``ids`` has the namespace's
+    primitives, whose calls the nodes will refuse. Records that would not change the cluster's ``settings``
+    are left out."""
     wanted: dict[str, Any] = {}
     if used:
         encoded = sorted(id.to_bytes() for id in ids)
@@ -133,8 +139,10 @@ def reached_records(
 
 
 def reserve_records(settings: Mapping[str, Any], namespace: str, used: Mapping[str, int]) -> list[bytes]:
-    """Encodes the record that updates a namespace's reserve, if it changes. The reserve is the amount by
-    which consumers may exceed a quota.
+    """Encodes the record for group 0 that updates a namespace's reserve; the list is empty if nothing
+    changes. The reserve is the amount by which clients that connect with ``quota_reserve``, such as consumers
+    of queues, may exceed a quota. ``used`` maps each resource whose quota is reached, such as ``bytes``, to
+    its usage.
 
     Usage is measured periodically. The reserve is half of the usage at the second measurement that finds the
     quota reached. The first measurement would be too low, because other clients keep writing until it is
@@ -151,8 +159,8 @@ def reserve_records(settings: Mapping[str, Any], namespace: str, used: Mapping[s
 
 
 def reached(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
-    """For each namespace that has reached quotas, returns its recorded usage by kind of quota. The usage is 0
-    if it is unknown."""
+    """Reads from the cluster's settings which quotas are reached, as ``{namespace: {resource: usage}}``. A
+    resource is, for example, ``keys`` or ``bytes``. The usage is 0 if it was not recorded."""
     by_namespace: dict[str, dict[str, int]] = {}
     for name, value in settings.items():
         if name.startswith(_REACHED):
@@ -168,12 +176,14 @@ def reached(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
 
 
 def _namespace_of_ids(name: str) -> str | None:
-    """The namespace in the name of a setting ``ids-<number>-<namespace>``; None for any other setting."""
+    """Returns the namespace from a setting's name of the form ``ids-<number>-<namespace>``; None for any
+    other name. Such settings list the primitives of a namespace that has reached a quota."""
     return name.removeprefix(_IDS).partition("-")[2] if name.startswith(_IDS) else None
 
 
 def _ids(settings: Mapping[str, Any], namespace: str) -> Iterator[PrimitiveId]:
-    """The primitives of a namespace that has reached a quota."""
+    """Yields the ids of a namespace's primitives, which the cluster's settings list while the namespace has
+    reached a quota. An id may be yielded twice."""
     yield from map(PrimitiveId.from_bytes, settings.get(_OVER + namespace, ()))
     for name, value in settings.items():
         if _namespace_of_ids(name) == namespace:
@@ -182,7 +192,8 @@ def _ids(settings: Mapping[str, Any], namespace: str) -> Iterator[PrimitiveId]:
 
 
 def refusals(settings: Mapping[str, Any]) -> Refusals:
-    """The calls that nodes refuse because of quotas."""
+    """Builds, from the cluster's settings, the errors that nodes must give for each namespace that has
+    reached a quota, and for each of its primitives."""
     primitives: dict[PrimitiveId, Over] = {}
     namespaces: dict[str, Over] = {}
     limits = quotas(settings)
@@ -204,15 +215,17 @@ def refusals(settings: Mapping[str, Any]) -> Refusals:
 
 
 def flag(kind: str) -> str:
-    """The option of ``quorate quota set`` for a kind."""
+    """Returns the option of ``quorate quota set`` that limits the resource ``kind``: for example
+    ``--waiting-calls`` for ``waiting_calls``."""
     return f"--{kind.replace('_', '-')}"
 
 
 def refusal(
     namespace: str, limits: Mapping[str, int], used: Mapping[str, int], kinds: Collection[str]
 ) -> Refused | None:
-    """Returns the error for the first quota among ``kinds`` that the namespace has reached; None if it has
-    reached none of them."""
+    """Returns the error for the first of the resources ``kinds``, such as ``keys`` or ``bytes``, whose quota
+    the namespace has reached; None if there is none. ``limits`` has the quota of each resource, and ``used``
+    the recorded usage of the resources whose quotas were reached."""
     for kind in kinds:
         limit, has = limits.get(kind), used.get(kind)
         if limit is None or has is None or 0 < has < limit:  # The quota was raised since.

@@ -31,12 +31,16 @@ SYSTEM_ID: Final = PrimitiveId(GROUP_SLOT, Revision(0))
 
 
 class SystemOp:
-    """Operations of the system machine. Never renumber."""
+    """The operation codes of group 0's state machine, which stores the cluster's state. Never renumber them,
+    because they are stored in logs."""
 
     FOUND: Final = 1
+    """Bootstraps the cluster; see :func:`bootstrap_record`."""
     NODE: Final = 2
+    """``[id, name, client address, peer address, store id]``: updates a known node's addresses."""
     LEVEL: Final = 3
-    """``[level]``: raises the cluster's level. All further operations need level 2."""
+    """``[level]``: raises the cluster's feature level. Changing nodes, groups, slots or settings needs level
+    2."""
     ADMIT: Final = 4
     """``[name, client address, peer address, store id, state]``: adds a node, whose labels are in the body.
     The answer is ``[node id, id of its replica of group 0]``. A repeated request with the same store id gets
@@ -71,8 +75,8 @@ class SystemOp:
     user or a role. An empty body removes the row. Needs level 4."""
 
     STATE: Final = 17
-    """A query upon which the machine updates ``SystemMachine.state``. Only a node asks it, of its own
-    replica."""
+    """A query that makes the state machine reload ``SystemMachine.state``. Only a node sends it, to its own
+    replica of group 0."""
 
 
 def _record(op: int, args: list[Any], body: bytes = b"") -> bytes:
@@ -80,7 +84,7 @@ def _record(op: int, args: list[Any], body: bytes = b"") -> bytes:
 
 
 def node_row(node: NodeInfo) -> list[Any]:
-    """A node's fields, as they are stored."""
+    """Returns the list that group 0 stores for a node: [id, name, client address, peer address, store id]."""
     return [node.id, node.name, node.client_address, node.peer_address, node.store_id]
 
 
@@ -96,8 +100,13 @@ def bootstrap_record(
     ordering: str = RAFT,
     grows: bool = False,
 ) -> bytes:
-    """Encodes the record that bootstraps a cluster, with ``groups`` data groups of ``replicas`` replicas
-    each. ``grows``: whether the groups double as nodes join."""
+    """Encodes the record for group 0 that bootstraps a cluster of ``nodes``, with ``groups`` data groups of
+    ``replicas`` replicas each.
+
+    ``salt`` is used to hash names to slots. With ``together``, one node should lead all groups. ``level`` is
+    the feature level, and ``ordering`` the consensus protocol. With ``grows``, the number of groups doubles
+    as nodes join.
+    """
     rows = [node_row(node) for node in nodes]
     extra: list[Any] = [together, level] if level > LEVEL_MIN else [True] if together else []
     if ordering != RAFT:
@@ -114,7 +123,7 @@ def node_record(node: NodeInfo) -> bytes:
 
 
 def level_record(level: int) -> bytes:
-    """Encodes the record that raises the cluster's level."""
+    """Encodes the record for group 0 that raises the cluster's feature level to ``level``."""
     return _record(SystemOp.LEVEL, [level])
 
 
@@ -126,14 +135,16 @@ def admit_record(
     state: int,
     labels: Iterable[tuple[str, str]] = (),
 ) -> bytes:
-    """Encodes the record that admits a node."""
+    """Encodes the record for group 0 that adds a new node to the cluster. ``store_id`` identifies the node's
+    store, so that a repeated request adds no second node. ``state`` is a :class:`NodeState`, such as active
+    or spare."""
     args = [name, client_address, peer_address, store_id, state]
     return _record(SystemOp.ADMIT, args, _labels(labels))
 
 
 def member_record(expected: Member, wanted: Member) -> bytes:
-    """Encodes the record that changes a node's desired state and labels, provided that its state is still
-    that of ``expected``."""
+    """Encodes the record for group 0 that gives a node the state (active, spare, leaving or lost) and the
+    labels of ``wanted``. It takes effect only if the node's state is still that of ``expected``."""
     args = [expected.node, expected.state, wanted.state, wanted.takes_over]
     return _record(SystemOp.MEMBER, args, _labels(wanted.labels))
 
@@ -143,43 +154,52 @@ def _labels(labels: Iterable[tuple[str, str]]) -> bytes:
 
 
 def forget_record(node: NodeId) -> bytes:
-    """Encodes the record that removes a node without replicas."""
+    """Encodes the record for group 0 that removes a node from the cluster. It is refused if the node still
+    has replicas."""
     return _record(SystemOp.FORGET, [node])
 
 
 def place_record(group: GroupId, expected: Sequence[PlacedReplica], wanted: Sequence[PlacedReplica]) -> bytes:
-    """Encodes the record that changes where a group's replicas belong."""
+    """Encodes the record for group 0 that changes a group's placement to ``wanted``, provided that it is
+    still ``expected``. In ``wanted``, the replica id 0 asks for a new replica."""
     body = pack([[list(placed) for placed in rows] for rows in (expected, wanted)])
     return _record(SystemOp.PLACE, [group], body)
 
 
 def create_group_record(expected: GroupId, nodes: Sequence[NodeId]) -> bytes:
-    """Encodes the record that creates a group without slots."""
+    """Encodes the record for group 0 that creates a group with a replica on each of ``nodes``, and no slots
+    yet. It is refused unless ``expected`` is the next unused group id, so that a retry creates no second
+    group."""
     return _record(SystemOp.CREATE_GROUP, [expected], pack(list(nodes)))
 
 
 def delete_group_record(group: GroupId) -> bytes:
-    """Encodes the record that removes a group without slots."""
+    """Encodes the record for group 0 that removes a group. It is refused if the group still owns slots, or
+    takes part in a slot move."""
     return _record(SystemOp.DELETE_GROUP, [group])
 
 
 def begin_move_record(expected: int, source: GroupId, target: GroupId, slots: Sequence[int]) -> bytes:
-    """Encodes the record that begins to move slots."""
+    """Encodes the record for group 0 that begins to move ``slots`` from the group ``source`` to the group
+    ``target``. It is refused unless ``expected`` is the next unused move id, so that a retry begins no second
+    move."""
     return _record(SystemOp.BEGIN_MOVE, [expected, source, target], struct.pack(f">{len(slots)}H", *slots))
 
 
 def slots_to_move(body: bytes) -> tuple[int, ...]:
-    """Decodes the slots that the body of a record from `begin_move_record` names."""
+    """Decodes the slot numbers from the body of group 0's record that begins a slot move."""
     return struct.unpack(f">{len(body) // 2}H", body)
 
 
 def end_move_record(move: int, *, done: bool) -> bytes:
-    """Encodes the record that ends a move."""
+    """Encodes the record for group 0 that ends the slot move with the id ``move``. If ``done``, the target
+    group becomes the slots' owner. Otherwise the move is abandoned, and the source group keeps them."""
     return _record(SystemOp.END_MOVE, [move, done])
 
 
 def setting_record(name: str, value: Any) -> bytes:
-    """Encodes the record that changes a setting of the cluster."""
+    """Encodes the record for group 0 that sets the cluster setting ``name`` to ``value``, or removes it if
+    ``value`` is None."""
     return _record(SystemOp.SETTING, [name, value])
 
 
@@ -201,13 +221,14 @@ def role_record(name: str, grants: Iterable[Grant] | None) -> bytes:
 
 
 def token_record(token: Token) -> bytes:
-    """Encodes the record that adds a token. It is refused if its user is gone."""
+    """Encodes the record for group 0 that adds an access token. The record is refused if the token's user
+    does not exist."""
     return _record(SystemOp.ACCESS, [AccessKind.TOKEN, token.id], encode_token(token))
 
 
 def expiry_record(token: str, expires_s: int | None) -> bytes:
-    """Encodes the record that sets when a token expires. If ``expires_s`` is None, the record removes the
-    expiry time."""
+    """Encodes the record for group 0 that makes the access token with the id ``token`` expire at
+    ``expires_s``, in seconds since 1970. With None, the record removes the expiry time."""
     return setting_record(EXPIRY + token, expires_s)
 
 
@@ -226,7 +247,13 @@ def recover_record(
     epochs: Sequence[int],
     report: list[Any],
 ) -> bytes:
-    """Encodes the record that makes a node the whole cluster, with one replica of each group."""
+    """Encodes the record for group 0 that recovers from a lost majority, by making ``node`` the cluster's
+    only node.
+
+    ``replicas`` has the id of each group's single replica. ``next_group`` and ``next_replica`` are the next
+    unused ids. ``owners`` and ``epochs`` have the group and the epoch of each slot. ``report`` describes this
+    recovery, with its time and the node's name, for the cluster's list of past recoveries.
+    """
     numbers = [len(replicas)]
     for group, replica in replicas.items():
         numbers += (group, replica)

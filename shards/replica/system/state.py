@@ -27,7 +27,8 @@ GROUPS_NAMED_MAX: Final = 8
 
 
 class NodeState:
-    """The desired state of a node. Never renumber."""
+    """The states that group 0 can assign to a node: active, spare, leaving or lost. Never renumber them,
+    because they are stored."""
 
     ACTIVE: Final = 0
     SPARE: Final = 1
@@ -47,7 +48,8 @@ NODE_STATES: Final = {
 
 
 class ReplicaRole:
-    """The desired role of a replica. Never renumber."""
+    """The roles that a placement can assign to a replica: voter, learner or leaving. Never renumber them,
+    because they are stored."""
 
     VOTER: Final = 0
     LEARNER: Final = 1
@@ -63,7 +65,7 @@ class Setting:
     REPLICAS: Final = "replicas"
     """The number of replicas of each group."""
     COPY_AFTER: Final = "copy-after"
-    """Seconds until a node that is down counts as absent; 0: never."""
+    """The seconds for which a node must be down before other nodes get its replicas; 0 means never."""
     ABSENT: Final = "absent"
     """The ids of the nodes that have been down for so long that other nodes get their replicas."""
     SPARE_AFTER: Final = "spare-after"
@@ -97,7 +99,8 @@ class Setting:
 
 
 class Member(NamedTuple):
-    """A node's desired state and labels. Its name and addresses are in the shard map."""
+    """Group 0's entry for a node: whether it is active, a spare, leaving or lost, and its labels. The node's
+    name and addresses are in the shard map."""
 
     node: NodeId
     state: int = NodeState.ACTIVE
@@ -108,7 +111,8 @@ class Member(NamedTuple):
 
 
 class PlacedReplica(NamedTuple):
-    """A replica, and where it belongs."""
+    """One item of a group's placement: a replica's id, the node that should run it, and the role that it
+    should have."""
 
     replica: ReplicaId
     node: NodeId
@@ -125,7 +129,8 @@ class SlotMove(NamedTuple):
 
 
 class ClusterState(NamedTuple):
-    """One immutable version of the cluster's state."""
+    """An immutable snapshot of the state in group 0: the cluster's nodes, placements, shard map, settings and
+    users."""
 
     shard_map: ShardMap
     """The routing table. For each group it lists all replicas, whatever their role, with the preferred leader
@@ -154,12 +159,13 @@ class ClusterState(NamedTuple):
     """The level of log entries that carry none: the cluster's level before it was raised to 5."""
 
     def initial_replicas_of(self, group: GroupId) -> tuple[ReplicaId, ...]:
-        """The replicas that the group started with. Each of them starts as a voter, all others as
-        learners."""
+        """Returns the ids of the replicas that the group was created with. These replicas start as voters,
+        whereas replicas that are added later start as learners."""
         initial = self.initial_replicas.get(group)
         return initial or tuple(placed.replica for placed in self.placements[group])
 
 
 def labels_of(flat: list[str]) -> tuple[tuple[str, str], ...]:
-    """Pairs of name and value from a flat list of both, ordered by name."""
+    """Converts a node's labels from ``[name, value, name, value, ...]`` to (name, value) pairs, sorted by
+    name."""
     return tuple(sorted(zip(flat[::2], flat[1::2], strict=True)))

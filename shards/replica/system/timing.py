@@ -54,13 +54,15 @@ USUAL: Final = Timing()
 
 
 def timing_of(state: ClusterState | None) -> Timing:
-    """The cluster's timing; the usual one before the cluster has formed."""
+    """Returns the cluster's election timeout and heartbeat interval. Returns the defaults if none are set, or
+    if ``state`` is None because the cluster has not formed yet."""
     setting = None if state is None else state.settings.get(Setting.TIMING)
     return USUAL if setting is None else Timing(setting[0], setting[1])
 
 
 def describe_timing(timing: Timing) -> Timeouts:
-    """Returns the cluster's timeouts in seconds, as operators are shown them."""
+    """Returns the election timeout, the heartbeat interval and the shortest permitted session timeout, in
+    seconds, for display to operators."""
     return {
         "election_s": timing.election_ms / 1000,
         "heartbeat_s": timing.heartbeat_ms / 1000,

@@ -57,8 +57,9 @@ class Busiest:
         return (self._draw >> 8) % below
 
     def add_entry(self, now_us: int, group: GroupId, entry: ProposedEntry, entries: int) -> None:
-        """Samples one random call from ``entry``. The sample is weighted to represent all calls in
-        ``entries`` such entries."""
+        """Counts one random call from the applied log entry ``entry``, for the statistics of the busiest
+        primitives, keys and clients. The entry was itself drawn from ``entries`` candidates, so the call is
+        weighted by that number times the entry's number of calls."""
         records = entry.records
         record = records[self.draw(len(records))]
         if isinstance(record, Command):
@@ -78,7 +79,8 @@ class Busiest:
         self._add(now_us, sampled, entries * len(records) * calls)
 
     def add_query(self, now_us: int, group: GroupId, origin: Origin, asked: Query, queries: int) -> None:
-        """Counts a sampled query, weighted to represent ``queries`` queries."""
+        """Counts the query ``asked`` for the statistics of the busiest primitives, keys and clients. It was
+        drawn at random from ``queries`` candidates, and is weighted by that number."""
         key = _key(asked.type, asked.op, asked.args, is_query=True)
         sampled = Sampled(group, asked.type, asked.primitive, key, b"", origin.connection)
         self._add(now_us, sampled, queries)

@@ -49,7 +49,7 @@ BOUNDS_US: Final[Sequence[int]] = (  # Compiled code would build a plain tuple a
 )
 """Upper bounds of the buckets for durations."""
 REFUSALS: Final = Code.SESSION_LOST
-"""Codes from this one on are refusals."""
+"""The lowest answer code that counts as a refused request. All higher codes do too."""
 
 
 class Durations:
@@ -77,14 +77,16 @@ class CallCounts:
 
     @property
     def outcomes(self) -> list[int]:
-        """The total number of calls, indexed by the answer's code."""
+        """A list whose item at index ``code`` is the number of calls that were answered with that result
+        code."""
         by_code = list(self.others)
         by_code[Code.OK] += self.ok
         return by_code
 
 
 class _Served:
-    """Queries of one type that arrived and were answered together."""
+    """A run of queries to one group and one type of primitive that arrived at the same time and were answered
+    together. Their latency is recorded once for the whole run."""
 
     __slots__ = ("arrived_us", "calls", "counts", "group", "origin", "query", "type")
 
@@ -102,7 +104,8 @@ class _Served:
 
 
 class Counts:
-    """The counts of one node since its start."""
+    """The counters behind a node's metrics since its start: calls by primitive type and outcome, their
+    latencies, applied entries and elections."""
 
     __slots__ = (
         "_above_us",
@@ -131,8 +134,9 @@ class Counts:
         longer are logged; see :class:`SlowCalls`."""
         self._clock: Final = clock
         self._applied: list[tuple[GroupId, ProposedEntry, CallCounts, int]] = []
-        """Entries that were applied since the last :meth:`settle`, with the number of their commands of a
-        type. An entry with several types is there once for each."""
+        """The entries that were applied since the last :meth:`settle`, as (group, entry, counters of a
+        primitive type, number of the entry's commands of that type). An entry with several types is listed
+        several times."""
         self._answered: list[_Served] = []
         """The queries that were answered since the last :meth:`settle`."""
         self._joining: _Served | None = None
@@ -158,7 +162,8 @@ class Counts:
         """How often a group's replica here became its leader."""
         self.leaderships_lost = 0
         self.won: Final[set[GroupId]] = set()
-        """The groups in which this node has won an election since the journal last recorded them."""
+        """The groups in which this node has won an election since the dashboards' event history last recorded
+        them."""
 
     def summary(self) -> CallTotals:
         """Returns the totals of calls, slow calls, refusals and won elections, for the node's status."""
@@ -171,7 +176,9 @@ class Counts:
         }
 
     def applied(self, group: GroupId, entry: ProposedEntry, answers: Sequence[bytes | None]) -> None:
-        """Counts the commands of an entry that this node proposed, and that was just applied."""
+        """Adds the commands of an entry that this node proposed and has just applied to the metrics, by
+        primitive type and result code. ``answers`` has the encoded answer to each record, or None if its
+        reply is deferred."""
         last_type, total, counts = -1, 0, None
         for at, record in enumerate(entry.records):
             if isinstance(record, (Command, CommandBatch)):
@@ -197,7 +204,8 @@ class Counts:
             self._applied.append((group, entry, counts, total))
 
     def answered(self, group: GroupId, origin: Origin, query: Query, answer: bytes, arrived_us: int) -> None:
-        """Counts a query that was just answered."""
+        """Adds a query that was just answered to the metrics, by primitive type and result code. Its latency
+        since ``arrived_us`` is recorded when the answers are sent."""
         served = self._joining
         if (
             served is not None
@@ -215,7 +223,7 @@ class Counts:
             counts = type_counts
             served = _Served(group, origin, query, counts, arrived_us)
             self._answered.append(served)
-            # Samples and traces need each query.
+            # While calls are sampled or traced, each query is kept separately.
             is_sampled = (self._settled + 1) % ROUNDS == 0
             self._joining = None if is_sampled or self.traces.are_expected else served
         if answer[0] == Code.OK:
@@ -276,7 +284,8 @@ class Counts:
         applied: Sequence[tuple[GroupId, ProposedEntry, CallCounts, int]],
         answered: Sequence[_Served],
     ) -> None:
-        """Samples one of these calls at random, to find out what keeps the node busy."""
+        """Picks one call at random from the log entries in ``applied`` and the queries in ``answered``, and
+        counts it for the statistics of the busiest primitives, keys and clients."""
         number = len(applied) + len(answered)
         at = self.busiest.draw(number)
         if at < len(applied):
@@ -328,8 +337,9 @@ class Counts:
 
 
 def count_outcomes(outcomes: list[int], answer: bytes | None) -> int:
-    """Adds the codes in an answer, which may be that of a batch, to ``outcomes``. Returns how many codes were
-    counted. An ``answer`` of None is a deferred reply, and counts as PENDING."""
+    """Increments ``outcomes[code]`` for the result code of an encoded answer, or for each command's code if
+    it answers a batch. Returns the number of commands counted. An ``answer`` of None means that the reply is
+    deferred, and counts under ``Code.PENDING``."""
     code = Code.PENDING if answer is None else answer[0]
     if answer is None or (code != Code.BATCH and code != Code.BATCH_OK):
         outcomes[code] += 1

@@ -22,7 +22,8 @@ _BUCKETS: Final = len(BOUNDS_US) + 1
 
 
 class Happening(NamedTuple):
-    """An event or a slow call in the node's journal."""
+    """One item of the recent history that a node keeps for the dashboards: an event, such as a won election,
+    or a slow call."""
 
     number: int
     """The event's serial number in the journal, counted since the node started."""
@@ -38,7 +39,7 @@ class Second(NamedTuple):
     span_ms: int
     """The actual length of the interval. It may exceed a second if the node was asleep."""
     calls: tuple[int, ...]
-    """The calls that ended, by the bucket of their duration."""
+    """A latency histogram of the calls that ended in the interval, with the buckets of ``BOUNDS_US``."""
     refused: int
 
 
@@ -73,12 +74,14 @@ class Journal:
         self.add(now_ms, "started")
 
     def add(self, now_ms: int, kind: str, **fields: Any) -> None:
-        """Notes an event."""
+        """Adds an event to the recent history that the dashboards show. ``kind`` names the event, such as
+        ``joined``, and ``fields`` are its details."""
         self._next += 1
         self._events.append(Happening(self._next, now_ms, kind, fields))
 
     def add_slow(self, now_ms: int, lines: Iterable[Mapping[str, Any]]) -> None:
-        """Notes slow calls, as the node logs them."""
+        """Adds slow calls to the recent history that the dashboards show. Each item of ``lines`` has the
+        fields of one log line about slow calls, such as the operation and its duration."""
         for line in lines:
             self._next += 1
             self._slow.append(Happening(self._next, now_ms, "slow", line))
@@ -153,8 +156,9 @@ class Journal:
                 self.add(now_ms, kind, groups=groups[:GROUPS_NAMED_MAX], count=len(groups))
 
     def describe(self, now_ms: int, after: int) -> JournalPage:
-        """Returns all items of the journal with a number above ``after``, as plain values. Pass the result's
-        ``last`` as ``after`` in the next call."""
+        """Returns the node's recent events, slow calls and load per second, for the dashboards. Each item has
+        a serial number, and only items with a number above ``after`` are returned. To get only new items,
+        pass the result's ``last`` as ``after`` in the next call."""
         return {
             "last": self._next,
             "events": _describe_events(now_ms, after, self._events),

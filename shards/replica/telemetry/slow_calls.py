@@ -20,8 +20,8 @@ _NONE: Final[Sequence[dict[str, Any]]] = ()
 
 
 class SlowCalls:
-    """The slow calls of a node. It notes what they did and where their time went, but no name, key or
-    value."""
+    """Builds the node's log lines about slow calls, at a limited rate. A line has the operation and the
+    duration of each phase, but never a primitive's name, a key or a value."""
 
     __slots__ = ("_began_us", "_left_out", "_lines", "_noted", "count", "limit_us")
 
@@ -38,7 +38,9 @@ class SlowCalls:
         """When the current window of the rate limit began."""
 
     def take(self, now_us: int) -> Sequence[dict[str, Any]]:
-        """Returns the lines for the log since the last call."""
+        """Removes and returns the pending log lines about slow calls, each as a dict of fields. If the rate
+        limit has suppressed lines, a line ``{"left_out": number of calls}`` follows when the limit's period
+        ends."""
         if not self._noted:
             return _NONE
         if now_us - self._began_us >= WINDOW_US:
@@ -51,8 +53,8 @@ class SlowCalls:
         return lines
 
     def add_entry(self, group: GroupId, entry: ProposedEntry, now_us: int, trace: str = "") -> None:
-        """Records one line for the slow calls of an entry that was just applied. ``trace`` is the trace id of
-        one of these calls, if any is traced."""
+        """Adds one line for the node's log about the calls in ``entry``, which was just applied and took too
+        long. ``trace`` is the distributed trace id of one of these calls; empty if none is traced."""
         origins = entry.origins
         calls = [record for at, record in enumerate(entry.records) if origins[at].node]
         if not calls:
@@ -88,8 +90,9 @@ class SlowCalls:
         now_us: int,
         trace: str = "",
     ) -> None:
-        """Records one line for ``calls`` slow queries that were answered between ``began_us`` and ``now_us``.
-        ``asked`` is the first of these queries."""
+        """Adds one line for the node's log about ``calls`` slow queries, of which ``asked`` is the first.
+        They arrived at ``arrived_us``, waited until ``began_us``, and were answered by ``now_us``. ``trace``
+        is the distributed trace id, if there is one."""
         began_us = max(began_us, arrived_us)
         self._add(
             calls,
@@ -123,7 +126,8 @@ def _ms(duration_us: int) -> float:
 
 
 def command_name(record: Record) -> str:
-    """The type and the operation of a client's record, as in ``map put``."""
+    """Returns a command's name for logs and traces: its primitive type and operation, as in ``map put``. Any
+    other record is called ``session``."""
     if isinstance(record, (Command, CommandBatch)):
         return _name(record.type, record.op, is_query=False)
     return "session"
@@ -135,7 +139,8 @@ def query_name(asked: Query) -> str:
 
 
 def _name(type_: int, op: int, *, is_query: bool) -> str:
-    """The type and the operation, as in ``map put``."""
+    """Converts the numbers of a primitive type and an operation to a name for logs and traces, such as
+    ``map put``. Returns only the type's name if this release does not know the operation."""
     try:
         operation = query(type_, op) if is_query else command(type_, op)
     except Refused:  # A previous leader with another release has logged it.

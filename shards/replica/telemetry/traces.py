@@ -24,7 +24,8 @@ _NONE: Final[tuple[bytes, ...]] = ()
 
 
 class Traces:
-    """The traced calls of a node."""
+    """A node's part in distributed tracing. It keeps the trace contexts that clients send until their
+    requests are served, and then the requests' timings until they are exported as spans."""
 
     __slots__ = ("_done", "_waiting", "are_exported")
 
@@ -33,7 +34,7 @@ class Traces:
         """The trace contexts of the requests that are not served yet, by (connection, request)."""
         self._done: list[TracedCall] = []
         self.are_exported = False
-        """Whether the node makes spans. Otherwise only the log of slow calls names traces."""
+        """Whether the node exports spans. If not, trace ids appear only in the log lines about slow calls."""
 
     @property
     def are_expected(self) -> bool:
@@ -41,8 +42,8 @@ class Traces:
         return bool(self._waiting)
 
     def announce(self, connection: int, items: Sequence[Any]) -> None:
-        """Registers the trace contexts in a client's TRACES frame. Each item is
-        ``[request number, context]``. Raises :class:`ProtocolError`."""
+        """Stores the distributed trace contexts that a client sends ahead of its requests on ``connection``.
+        Each item is ``[request number, context]``. Raises :class:`ProtocolError` if an item is malformed."""
         for item in items:
             if (
                 type(item) is not list
@@ -55,7 +56,8 @@ class Traces:
             self.add(connection, item[0], (item[1],))
 
     def add(self, connection: int, request: int, contexts: tuple[bytes, ...]) -> None:
-        """Notes that a request is traced."""
+        """Stores distributed trace contexts for the request with the number ``request`` on ``connection``,
+        until that request is served."""
         key = (connection, request)
         self._waiting[key] = self._waiting.get(key, _NONE) + contexts
         if len(self._waiting) > WAITING_MAX:
@@ -79,7 +81,7 @@ class Traces:
 
 
 def trace_id(context: bytes) -> str:
-    """The trace's id, as logs show it."""
+    """Extracts the trace id from an encoded trace context, as the hexadecimal string that logs show."""
     return context[:_TRACE_ID_BYTES].hex()
 
 
@@ -89,7 +91,8 @@ def encode_contexts(contexts: Sequence[bytes]) -> bytes:
 
 
 def decode_contexts(data: bytes) -> tuple[bytes, ...]:
-    """Splits what :func:`encode_contexts` has joined. Raises :class:`ProtocolError`."""
+    """Splits the concatenated trace contexts that came with a forwarded request. Raises
+    :class:`ProtocolError` if ``data`` is empty or is not a whole number of contexts."""
     if not data or len(data) % CONTEXT_BYTES:
         raise ProtocolError(f"{len(data)} bytes of trace contexts; each has {CONTEXT_BYTES}")
     return tuple(data[at : at + CONTEXT_BYTES] for at in range(0, len(data), CONTEXT_BYTES))
