@@ -2,5 +2,5 @@
 
 ``ordering.py`` has what a host asks of a protocol. ``replica.py`` is Raft, as in Diego Ongaro's thesis,
 "Consensus: Bridging Theory and Practice" (2014); ``docs/develop/design-notes.md`` lists the differences.
-``nopaxos/`` is the other protocol.
+``nopaxos/`` is the other protocol. A replica's *host* is its driver: the code that does its I/O.
 """

@@ -31,7 +31,7 @@ def tick_leader(s: State, number: int | None) -> None:
     """Advances a leader by one tick: sends heartbeats, checks that a quorum is alive, and aborts a leadership
     transfer that takes too long.
 
-    Members reply to the first heartbeat after a quorum check. All groups of a host get the same tick
+    Members reply to the first heartbeat after a quorum check. All groups of a node get the same tick
     ``number``, so their replies arrive at the same ticks. A quorum check may be delayed by one tick, so that
     a new leader's checks soon coincide with those of the other groups.
     """
@@ -62,7 +62,8 @@ def tick_leader(s: State, number: int | None) -> None:
 
 
 def tick_follower(s: State) -> None:
-    """Starts a campaign when no leader was heard for the timeout."""
+    """Advances the election timer of a replica that does not lead by one tick, and starts a campaign if it
+    expires."""
     if may_follower_quiesce(s):
         return
     s.elapsed += 1
@@ -134,7 +135,9 @@ def resign(s: State) -> None:
 
 
 def start_election(s: State, *, transfer: bool = False) -> None:
-    """Starts an election in a new term. The requests leave when term, vote and log are durable."""
+    """Starts an election in a new term. The vote requests are sent once the term, the vote and the log are
+    durable. ``transfer`` says that the leader asked for this election, so voters take part even if they have
+    just heard from that leader."""
     enter_term(s, Term(s.term + 1))
     s.role = Role.CANDIDATE
     s.leader = NOBODY
@@ -178,10 +181,12 @@ def on_pre_vote(s: State, m: Message) -> None:
 
 
 def _tell_removal(s: State, m: Message) -> None:
-    """Refuses a pre-vote on a replica that is no longer a voter, and names a committed entry in the reply.
+    """Refuses the pre-vote request ``m`` when this replica is no longer a voter, and adds the index and term
+    of a committed entry to the reply.
 
-    This replica will never campaign itself. The entry lets the candidate advance its commit index, and so
-    learn of the new membership, in which it does not need this replica's vote.
+    This replica will never campaign itself, so it must not block the candidate. The entry lets the candidate
+    advance its commit index, and so learn of the new membership, in which it does not need this replica's
+    vote.
     """
     index = min(s.commit, m.index)
     s.messages.append(
@@ -277,7 +282,9 @@ def on_applied_all(s: State) -> None:
 
 
 def accept_term(s: State, m: Message) -> bool:
-    """Handles the term of a message from another term. Returns whether the message should be processed."""
+    """Applies Raft's rules for a message whose term differs from this replica's. A message of an older term
+    is rejected. A newer term makes this replica a follower in that term, except for pre-votes, and for vote
+    requests while the leader is alive. Returns whether the caller should go on to process the message."""
     kind = m.kind
     if kind == MessageKind.PRE_VOTE and m.reject:  # See `resign`.
         if m.sender == s.leader and m.term > s.term:

@@ -57,9 +57,9 @@ def on_append(s: State, m: Message) -> None:
 
 
 def on_heartbeat(s: State, m: Message) -> None:
-    """Handles a heartbeat on a follower: advances the commit index, and replies with the heartbeat's
-    ReadIndex round unless the leader needs no reply. The leader has capped the commit index at the last entry
-    that this replica acknowledged."""
+    """Handles a heartbeat on a follower: advances the commit index, and replies with the number of the
+    heartbeat's ReadIndex round, unless the leader needs no reply. The leader has capped the commit index at
+    the last entry that this replica acknowledged."""
     if s.leader != m.sender or s.role != Role.FOLLOWER:
         _follow(s, m)
     s.elapsed = 0
@@ -86,8 +86,8 @@ def on_heartbeat(s: State, m: Message) -> None:
 
 
 def on_snapshot(s: State, m: Message) -> None:
-    """Counts a part of a snapshot as a sign of life from the leader. The host installs the snapshot, and
-    restarts the replica from it."""
+    """Counts a part of a snapshot as a sign of life from the leader. The replica's driver installs the
+    snapshot, and restarts the replica from it."""
     if s.leader != m.sender or s.role != Role.FOLLOWER:
         _follow(s, m)
     s.elapsed = 0
@@ -132,8 +132,8 @@ def _merge(s: State, entries: Sequence[Entry]) -> None:
 
 def _refuse(s: State, m: Message) -> None:
     """Rejects an append whose previous entry is not in this log, and hints at the last index where the logs
-    may match. The hinted entry's term is at most ``m.log_term``, so each probe skips a whole term (thesis,
-    section 3.5)."""
+    may match. The hinted entry's term is at most ``m.log_term``, so each retry by the leader skips a whole
+    term (thesis, section 3.5)."""
     if m.index <= s.commit:
         raise InvariantViolation(f"replica {s.id}: {m.log_term}/{m.index} contradicts commit {s.commit}")
     hint = s.log.last_not_above(m.log_term, m.index, s.commit)

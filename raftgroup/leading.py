@@ -36,13 +36,13 @@ from quorate.raftgroup.types import (
 )
 
 REPEATED_BYTES_MAX: Final = 4 << 10
-"""The leader does not resend a probe that is larger than this. Heartbeats overtake a large probe, and
-resending it after each heartbeat would saturate a slow link."""
+"""The leader does not resend a probe (an append that tests where the logs match) that is larger than this.
+Heartbeats overtake a large probe, and resending it after each heartbeat would saturate a slow link."""
 
 
 def become_leader(s: State) -> None:
-    """Becomes leader, and appends an empty entry: a leader commits only entries of its own term by counting
-    replicas."""
+    """Makes this replica the leader, and appends an empty entry. Raft commits entries of earlier terms only
+    together with an entry of the leader's own term, which the empty entry provides."""
     s.role = Role.LEADER
     s.leader = s.id
     s.goal = Index(0)
@@ -60,7 +60,9 @@ def become_leader(s: State) -> None:
 
 
 def propose(s: State, data: bytes, kind: int) -> Index | None:
-    """Appends an entry of this term. Returns None if that is impossible now."""
+    """Appends an entry to the leader's log, and returns its index. Returns None if this replica does not
+    lead, is transferring its leadership, or has too many uncommitted bytes. A change of membership is also
+    refused while an earlier change may be unapplied."""
     if s.role != Role.LEADER or s.transferee != NOBODY:
         return None
     if s.uncommitted_bytes >= s.config.uncommitted_bytes_max:
@@ -151,8 +153,9 @@ def on_append_reply(s: State, m: Message) -> None:
 
 
 def _move_probe_back(s: State, p: Progress, m: Message) -> None:
-    """Handles a rejected append by probing at an earlier index. The next probe tries the leader's last entry
-    whose index and term are at most those of the follower's hint."""
+    """Handles a follower's rejection of an append, by searching further back for the point where both logs
+    match. The rejection names the index and term of the follower's last entry that may match. The next append
+    starts after the leader's last entry whose index and term are no higher."""
     if p.state == ProgressState.REPLICATE:
         if m.index <= p.match:
             return  # The member has acknowledged more since.
@@ -198,7 +201,7 @@ def members_needing_snapshot(s: State) -> tuple[ReplicaId, ...]:
 
 
 def snapshot_sending(s: State, member: ReplicaId, index: Index) -> None:
-    """Records that the host has begun to send the member a snapshot of the state as of ``index``."""
+    """Records that this node has begun to send the member a snapshot of the state as of ``index``."""
     p = s.progress.get(member)
     if p is not None and p.state == ProgressState.SNAPSHOT:
         p.pending = index
@@ -220,8 +223,9 @@ def _check_window(s: State, p: Progress) -> None:
     """Checks whether entries in flight were lost, after a member has answered a heartbeat without
     acknowledging any entry.
 
-    A small probe is simply resent. Otherwise the leader sends an empty append, which the member rejects if it
-    lacks earlier entries. An empty append is sent even if the window is full.
+    If the leader is still searching for where the logs match, and its one unanswered append is small, it
+    resends that append. Otherwise it sends an empty append, which the member rejects if it lacks earlier
+    entries. The limit on appends in flight does not apply to that empty append.
     """
     is_large = p.waiting and p.probe_bytes > REPEATED_BYTES_MAX
     if p.state == ProgressState.PROBE and p.next <= s.log.last and not is_large:
@@ -284,7 +288,8 @@ def greet(s: State, member: ReplicaId) -> None:
 
 
 def _check_with_heartbeat(s: State, p: Progress) -> None:
-    """Sends a heartbeat. Its reply shows whether entries were lost."""
+    """Sends the member ``p`` a heartbeat. If replication to that member seems stuck, also notes that its
+    reply should trigger a check for lost appends."""
     if p.state == ProgressState.PROBE:
         p.check_window = p.waiting or p.next > s.log.last
     else:
@@ -325,8 +330,8 @@ def _heartbeat(s: State, p: Progress, context: int) -> None:
 
 
 def tell_commit(s: State) -> None:
-    """Tells every member the commit index now, not with the next heartbeat. A member that lacks committed
-    entries learns it when it acknowledges them."""
+    """Tells every member the commit index now, not with the next heartbeat. A member is told only as far as
+    its log is known to match, and is told again when it acknowledges more entries."""
     for p in s.peers:
         _heartbeat(s, p, s.reads.newest())
         p.wants_commit = p.match < s.commit

@@ -14,12 +14,12 @@ _OBJECT_BYTES: Final = 100
 
 
 class Log:
-    """The stored log together with the entries in memory.
+    """A replica's log: the entries in the node's store, together with the newest entries in memory.
 
-    The tail in memory has every entry from ``offset`` on; the store has those below. Entries below
-    ``unwritten`` were handed over for writing. They leave memory once they can be read from the store, synced
-    or not. So the tail drains even if a change of term makes the replica ignore a sync, and no entry is
-    missing while the store holds a batch back.
+    Memory has every entry from the index ``offset`` on. Entries below the index ``unwritten`` were given to
+    the driver for writing. They may leave memory once they can be read from the store, synced or not. So
+    memory is freed even if a change of term makes the replica ignore a sync, and no entry is missing while
+    the store delays a write.
     """
 
     __slots__ = (
@@ -52,7 +52,7 @@ class Log:
         entries with the same index and term."""
 
     def first(self) -> Index:
-        """Index of the first entry that was not cut away."""
+        """Returns the index of the oldest entry that log compaction has not removed."""
         return self._reader.first_index()
 
     def term(self, index: int) -> Term | None:
@@ -130,7 +130,8 @@ class Log:
         return tail[start:end]
 
     def take_unwritten(self) -> Sequence[Entry]:
-        """Returns the entries that were not yet handed over for writing, and marks them as handed over."""
+        """Returns the new entries that the driver must write to the store. Each entry is returned only
+        once."""
         if self._tail_bytes > self._tail_bytes_max:
             # Trim to half of the limit, so that each entry is moved a limited number of times.
             self.trim(self._tail_bytes_max >> 1, self.last)
@@ -147,11 +148,12 @@ class Log:
         return 2 * self._tail_bytes + _OBJECT_BYTES * len(self._tail)
 
     def trim(self, goal: int, until: Index) -> None:
-        """Drops the oldest stored entries from memory, down to ``goal`` bytes, but none after ``until``.
+        """Drops the oldest stored entries from memory, down to ``goal`` bytes, but none after the index
+        ``until``.
 
         It is enough to check that the store has the last dropped entry: logs with the same entry, by index
         and term, are equal up to it (thesis, section 3.5), and the store's content was this log at some time.
-        Entries that the store has cut away were committed.
+        Entries that the store has removed by compaction were committed.
         """
         tail = self._tail
         drop, size = 0, self._tail_bytes

@@ -18,7 +18,7 @@ class BadMembership(ValueError):
 
 
 def encode_membership(membership: Membership) -> bytes:
-    """Encodes a membership."""
+    """Encodes a group's voters and learners, for log entries, the store and snapshots."""
     sets = (membership.incoming, membership.outgoing, membership.learners, membership.learners_next)
     members = [replica for replicas in sets for replica in replicas]
     return _COUNTS.pack(*map(len, sets)) + struct.pack(f">{len(members)}Q", *members)
@@ -40,15 +40,16 @@ def decode_membership(data: bytes) -> Membership:
 
 
 def leave_joint(membership: Membership) -> Membership:
-    """The membership that follows a joint one (thesis, section 4.3): the incoming voters, and all
-    present and future learners."""
+    """Returns the membership that ends a joint consensus (thesis, section 4.3). It keeps only the new voters.
+    Its learners are the present learners, and the old voters that were to become learners."""
     return Membership(
         membership.incoming, learners=tuple(sorted({*membership.learners, *membership.learners_next}))
     )
 
 
 def members_of(membership: Membership) -> frozenset[ReplicaId]:
-    """All voters and learners, of both halves while the membership is joint."""
+    """Returns all voters and learners. During a change of membership, that includes both the old and the new
+    voters."""
     return frozenset(
         membership.incoming + membership.outgoing + membership.learners + membership.learners_next
     )

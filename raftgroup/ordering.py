@@ -41,7 +41,7 @@ UNHEARD: Final = Index(1 << 60)
 
 
 class CommonState:
-    """The state of a replica in any protocol."""
+    """The part of a replica's consensus state that Raft and NOPaxos have in common."""
 
     __slots__ = (
         "applied",
@@ -109,7 +109,7 @@ class CommonState:
         sync."""
         self.applied = applied
         self.handed = applied
-        """The last entry handed to the host for applying. Invariant:
+        """The last entry handed to the driver for applying. Invariant:
         ``applied <= handed <= commit <= log.last``."""
         self.goal = UNHEARD
         """The index that the replica must apply to count as caught up. Later writes do not raise it."""
@@ -146,14 +146,18 @@ def send(s: CommonState, message: Message) -> None:
 
 
 def random_timeout(s: CommonState) -> int:
-    """Ticks without a leader before a campaign (thesis, section 3.4)."""
+    """Returns a new random election timeout, in ticks (thesis, section 3.4)."""
     return s.random.randrange(s.config.election_ticks, 2 * s.config.election_ticks)
 
 
 def has_timed_out(s: CommonState, *, is_ahead: bool = False) -> bool:
-    """Whether a replica that does not lead should campaign. An election that is under way gets time for its
-    syncs, or slow disks would make each one fail. ``is_ahead`` means that a candidate lacks entries that this
-    replica has, so waiting for that candidate would only prolong the outage."""
+    """Whether the election timeout of a follower or candidate has expired. During an election the timeout is
+    longer by the time for disk syncs, or slow disks would make every election fail.
+
+    A follower that was told to let others campaign first waits for one more timeout, unless ``is_ahead`` says
+    that it has refused a candidate with an outdated log. Waiting for that candidate would only prolong the
+    outage.
+    """
     if (
         s.defers
         and s.role == Role.FOLLOWER
@@ -179,7 +183,8 @@ def hear_goal(s: CommonState, index: Index) -> None:
 
 
 def has_output(s: CommonState) -> bool:
-    """Whether there is something to write, send, apply or answer."""
+    """Whether the replica has work for its driver: state or entries to write, messages to send, committed
+    entries to apply, or reads to answer."""
     return bool(
         s.messages
         or s.messages_after_sync
@@ -193,9 +198,13 @@ def has_output(s: CommonState) -> bool:
 
 
 def take_output(s: CommonState, entries: Sequence[Entry], commit_trail_max: int) -> Ready:
-    """Builds the next :class:`Ready` from ``entries`` and all pending messages, committed entries and reads.
-    The hard state is written if the term or vote is new, or with entries if the saved commit index trails too
-    far. A new commit index alone costs no write: a replica that restarts learns it from its leader."""
+    """Builds the next :class:`Ready`, the driver's batch of work, from the ``entries`` to write and all
+    pending messages, committed entries and reads.
+
+    It includes the hard state (term, vote and commit index) if the term or vote has changed, or if entries
+    are written anyway and the saved commit index lags by more than ``commit_trail_max``. A new commit index
+    alone costs no write: a replica that restarts learns it from its leader.
+    """
     hard_state: HardState | None = None
     is_due = len(entries) > 0 and s.commit - s.saved_commit > commit_trail_max
     if is_due or s.term != s.saved_term or s.vote != s.saved_vote:
@@ -218,13 +227,14 @@ def take_output(s: CommonState, entries: Sequence[Entry], commit_trail_max: int)
 
 
 def _may_hand_out(s: CommonState) -> bool:
-    """Whether entries are committed that the host should apply next."""
+    """Whether there are new committed entries to give to the driver for applying, and its backlog of
+    unapplied entries is below the limit."""
     return s.commit > s.handed and s.handed - s.applied < s.config.unapplied_max
 
 
 def _committed(s: CommonState) -> Sequence[Entry]:
-    """Returns the next committed entries to apply, up to a size limit, and records that they were handed
-    out."""
+    """Returns the next committed entries to apply, up to a size limit, and records that the driver has been
+    given them."""
     entries = s.log.slice(Index(s.handed + 1), Index(s.commit + 1), s.config.committed_bytes_max)
     s.handed = entries[-1].index
     if s.uncommitted_bytes:
@@ -235,7 +245,7 @@ def _committed(s: CommonState) -> Sequence[Entry]:
 
 
 def note_applied(s: CommonState, index: Index) -> None:
-    """Records that the host has applied all entries up to ``index``."""
+    """Records that the driver has applied all entries up to ``index``."""
     if index > s.handed or index < s.applied:
         raise InvariantViolation(f"applied {index}, with {s.applied} to {s.handed} possible")
     s.applied = index
@@ -244,10 +254,10 @@ def note_applied(s: CommonState, index: Index) -> None:
 class Ordering:
     """The consensus protocol of one member of a group. No method blocks.
 
-    The host passes in messages, ticks and proposals. It then calls :meth:`ready`, and carries out the result
-    in this order:
+    The driver passes in messages, ticks and proposals. It then calls :meth:`ready`, and carries out the
+    returned batch of work (a :class:`Ready`) in this order:
 
-    1. Write the entries and the hard state, without a sync. Writes must follow the order of the Readies.
+    1. Write the entries and the hard state, without a sync. Writes must follow the order of the batches.
     2. Send the messages that may leave at once.
     3. Apply the committed entries, and call :meth:`applied_to`.
     4. After a sync of everything written so far, send the remaining messages and call :meth:`synced`.
@@ -305,7 +315,7 @@ class Ordering:
 
     @property
     def applied(self) -> Index:
-        """The last index that the host has applied."""
+        """The index of the last log entry that was applied to the state machines."""
         return self._common.applied
 
     @property
@@ -323,22 +333,24 @@ class Ordering:
 
     @property
     def uncommitted_bytes(self) -> int:
-        """On a leader: the size of its proposals that are not handed out for applying yet."""
+        """On a leader: the size of its proposals that are not yet committed and given to the driver for
+        applying."""
         return self._common.uncommitted_bytes
 
     @property
     def last_index(self) -> Index:
-        """The last index of the log, written or not."""
+        """The index of the log's last entry, even if that entry is not written to the store yet."""
         return self._common.log.last
 
     @property
     def membership(self) -> Membership:
-        """The applied membership."""
+        """The group's voters and learners, as of the last change of membership that this replica has
+        applied."""
         return self._common.membership
 
     @property
     def is_voter(self) -> bool:
-        """Whether this replica votes, by the applied membership."""
+        """Whether this replica is a voter, as of the last change of membership that it has applied."""
         return self._common.id in self._common.voters
 
     @property
@@ -348,7 +360,7 @@ class Ordering:
 
     @property
     def clock(self) -> int:
-        """The log time in ms that heartbeats carry. The host sets it."""
+        """The log time in ms that heartbeats carry. The driver sets it."""
         return self._common.clock
 
     @clock.setter
@@ -371,11 +383,13 @@ class Ordering:
         s.elapsed, s.timeout = 0, random_timeout(s)
 
     def defer_campaigns(self, defers: bool) -> None:
-        """Makes this replica wait for one more election timeout before it campaigns. It votes as usual."""
+        """Sets whether this replica waits for one extra election timeout before it campaigns, so that other
+        voters get the first chance to lead. It votes as usual."""
         self._common.defers = defers
 
     def expect_slow_syncs(self, ticks: int) -> None:
-        """Gives each election, and a new leader's first entry, this much extra time."""
+        """Allows for slow disks: extends by ``ticks`` the timeout of each election, and the time in which a
+        new leader must hear from a quorum while its first entry is being synced."""
         self._common.sync_ticks = ticks
 
     @abstractmethod
@@ -386,8 +400,9 @@ class Ordering:
 
     @abstractmethod
     def tick(self, number: int | None = None) -> None:
-        """Advances time by one tick, see :class:`Config`. The host numbers its ticks, so that all its groups
-        send heartbeats at the same ticks. Without a number each group counts by itself."""
+        """Advances the replica's election and heartbeat timers by one tick; see :class:`Config`. ``number``
+        is the node's tick counter, by which all its groups send their heartbeats at the same ticks. Without
+        it, each group counts by itself."""
 
     @abstractmethod
     def step(self, message: Message) -> None:
@@ -396,19 +411,19 @@ class Ordering:
 
     @abstractmethod
     def propose(self, data: bytes, kind: int = EntryKind.NORMAL) -> Index | None:
-        """Proposes an entry for the log. Returns the entry's log index, not counting the no-ops with which
-        NOPaxos fills gaps in this term (``EntryKind.NO_OP``). While the term lasts, each proposal is
-        committed once, and in order. When the term ends, each remaining proposal may or may not be committed,
-        but their order is kept.
+        """Proposes an entry for the log. Returns the entry's log index. With NOPaxos, the actual index is
+        higher by the number of no-ops (``EntryKind.NO_OP``) that fill gaps before the entry in this term.
+        While the term lasts, each proposal is committed once, and in order. When the term ends, each
+        remaining proposal may or may not be committed, but their order is kept.
 
         Returns None, with nothing proposed, if this replica does not lead, transfers its leadership, or has
-        too much uncommitted; also if an earlier change of membership must be applied first.
+        too many uncommitted bytes; also if an earlier change of membership must be applied first.
         """
 
     def read(self) -> int | None:
-        """Joins the ReadIndex round that begins with the next :meth:`ready`. Returns the round's number (its
-        context), which later appears in ``Ready.reads`` or ``Ready.lost_reads``. None if this replica does
-        not lead."""
+        """Requests a linearizable read, by adding it to the ReadIndex round that begins with the next
+        :meth:`ready`. Returns the round's number (its context), which later appears in ``Ready.reads`` or
+        ``Ready.lost_reads``. None if this replica does not lead."""
         s = self._common
         return s.reads.join() if s.role == Role.LEADER else None
 
@@ -425,8 +440,8 @@ class Ordering:
 
     @abstractmethod
     def ready(self) -> Ready | None:
-        """Returns what the host must do, see :class:`Ready`, or None. Each Ready is limited, so more may
-        follow at once."""
+        """Returns the driver's next batch of things to write, send and apply, or None if there is nothing to
+        do. A batch is limited in size, so the next call may return more at once."""
 
     @abstractmethod
     def synced(self, term: Term, index: Index) -> None:
@@ -434,7 +449,7 @@ class Ordering:
         last entry of each Ready that has entries, in their order."""
 
     def applied_to(self, index: Index) -> None:
-        """Records that the host has applied all entries up to ``index``."""
+        """Records that the driver has applied all entries up to ``index``."""
         note_applied(self._common, index)
 
     # --- Leaders and members ------------------------------------------------------------------------
@@ -452,8 +467,9 @@ class Ordering:
 
     @abstractmethod
     def resign(self) -> None:
-        """Stops leading, campaigning and following, without a write. Members that rely on this replica are
-        told to replace it at once. It takes part again with its next tick or message."""
+        """Makes this replica give up its role and forget its leader, without writing to disk. Members that
+        rely on it, for example as their leader, are told to replace it at once. It takes part again with its
+        next tick or message."""
 
     @abstractmethod
     def unreachable(self, replica: ReplicaId) -> None:
@@ -471,11 +487,13 @@ class Ordering:
 
     @abstractmethod
     def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
-        """On a leader: whether the member receives entries, and lacks at most this many."""
+        """On a leader: whether replication to ``member`` is running normally, and its log is at most
+        ``entries`` entries behind."""
 
     @abstractmethod
     def set_membership(self, membership: Membership) -> None:
-        """A new membership takes effect, because its entry was applied."""
+        """Switches to a new set of voters and learners. Call it when the log entry with that change is
+        applied."""
 
     @abstractmethod
     def spread_membership(self) -> bool:
@@ -491,8 +509,8 @@ class Ordering:
     @property
     @abstractmethod
     def needing_snapshot(self) -> tuple[ReplicaId, ...]:
-        """On a leader: the members that need entries cut from the log, and are not being sent a snapshot.
-        They get only heartbeats. Cheap while there are none."""
+        """On a leader: the members that need entries which log compaction has removed, and are not being sent
+        a snapshot. They get only heartbeats. This property is cheap while there are no such members."""
 
     @abstractmethod
     def snapshot_sending(self, member: ReplicaId, index: Index) -> None:
@@ -506,18 +524,20 @@ class Ordering:
 
     @abstractmethod
     def snapshot_installed(self, member: ReplicaId, index: Index) -> None:
-        """The member has durably installed the state as of ``index``, or nothing if that is 0. It gets
-        entries from there on, unless they were cut away meanwhile."""
+        """Records that ``member`` has durably installed a snapshot as of the log index ``index``; 0 means
+        that the transfer failed. Replication resumes after that index, unless log compaction has removed the
+        following entries meanwhile."""
 
     def snapshot_failed(self, member: ReplicaId) -> None:
-        """The snapshot was not installed: the member is in :attr:`needing_snapshot` again."""
+        """Records that sending a snapshot to ``member`` has failed, so that :attr:`needing_snapshot` lists
+        the member again."""
         self.snapshot_installed(member, Index(0))
 
     @abstractmethod
     def unneeded_by(self, members: Collection[ReplicaId]) -> Index:
-        """On a leader: the last index up to which the log can be cut without affecting ``members``. Each of
-        them has that entry, or is being sent a snapshot that includes it. Members whose snapshot has not
-        begun are ignored."""
+        """On a leader: the last index up to which the log can be compacted without affecting ``members``.
+        Each of them has that entry, or is being sent a snapshot that includes it. Members whose snapshot has
+        not begun are ignored."""
 
     # --- For many groups on a node. A protocol works without these ----------------------------------
 
@@ -547,6 +567,6 @@ class Ordering:
         return
 
     def leader_returned(self) -> bool:
-        """Ends :meth:`leader_silent`, since the leader's node gives signs of life again. Returns whether this
-        replica still follows that leader, and is quiesced again."""
+        """Tells a follower that its leader's node, which was reported as silent while the group was quiesced,
+        responds again. Returns whether this replica still follows that leader, and is quiesced again."""
         return False

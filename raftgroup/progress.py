@@ -13,7 +13,8 @@ class ProgressState:
     PROBE: Final = 0
     """The leader does not know where the member's log matches its own, and sends one append at a time."""
     REPLICATE: Final = 1
-    """Entries are sent before earlier ones are acknowledged, as far as the window allows."""
+    """Entries are sent before earlier ones are acknowledged, up to the limits on messages and bytes in
+    flight."""
     SNAPSHOT: Final = 2
     """The member needs entries that were cut from the log: none are sent until it has a snapshot."""
 
@@ -54,7 +55,7 @@ class Progress:
         self.context = 0
         """The newest ReadIndex round that the member has confirmed."""
         self.waiting = False
-        """Whether a probe is on its way."""
+        """Whether a probe, the single append that tests where the logs match, is unanswered."""
         self.probe_bytes = 0
         """The size of the entries in the probe that is in flight."""
         self.check_window = False
@@ -79,8 +80,8 @@ class Progress:
         """The bytes in flight. Invariant: ``window_bytes == sum(size for _, size in window)``."""
 
     def probe(self, next_index: Index) -> None:
-        """Forgets unacknowledged messages, and searches from ``next_index`` for the place where the logs
-        match."""
+        """Switches to sending the member one append at a time, starting at ``next_index``, to find where its
+        log matches the leader's. Forgets the appends in flight."""
         self.state = ProgressState.PROBE
         self.next = next_index
         self.pending = Index(0)
@@ -96,8 +97,8 @@ class Progress:
         self.waiting = self.check_window = False
 
     def need_snapshot(self) -> None:
-        """Stops sending entries until the member has a snapshot, because the entries that it needs were cut
-        from the leader's log."""
+        """Stops sending entries until the member has a snapshot, because the entries that it needs were
+        removed from the leader's log by compaction."""
         self.state = ProgressState.SNAPSHOT
         self.waiting = self.check_window = False
         self.window.clear()
@@ -110,7 +111,8 @@ class Progress:
         self.window_bytes += size
 
     def arrived(self, index: int) -> None:
-        """Forgets messages whose entries are acknowledged, up to ``index``."""
+        """Records that the member has acknowledged all entries up to ``index``, so that the appends with
+        these entries no longer count as in flight."""
         window = self.window
         for at, (last, size) in enumerate(window):
             if last > index:

@@ -21,15 +21,16 @@ class Vote:
 
 
 def majority_index(reached: list[int]) -> int:
-    """The highest number that a majority of voters has reached. ``reached`` has one number for each voter, at
-    least one; this function sorts it."""
+    """Returns the highest value, such as a log index, that a majority of the voters has reached. ``reached``
+    has each voter's value, and must not be empty. This function sorts it in place."""
     reached.sort()
     return reached[(len(reached) - 1) >> 1]
 
 
 def joint_index(incoming: list[int], outgoing: list[int]) -> int:
-    """The highest number that a majority of the incoming voters and a majority of the outgoing voters have
-    both reached. This function sorts both lists."""
+    """Returns the highest value, such as a log index, that majorities of both the new voters (``incoming``)
+    and the old voters (``outgoing``) have reached. Each list has one value for each voter, and is sorted in
+    place. ``outgoing`` is empty unless the membership is changing."""
     incoming.sort()
     index = incoming[(len(incoming) - 1) >> 1]
     if outgoing:

@@ -101,9 +101,10 @@ class Replica(Ordering):
         *,
         unsynced: bool = False,
     ) -> None:
-        """Starts as a follower from what is stored. ``applied`` may be ahead of the saved commit index.
-        ``unsynced``: the stored state may not be durable yet, as after a snapshot, so nothing leaves before
-        the next sync. Raises :class:`InvariantViolation` if the hard state does not fit the log."""
+        """Starts as a follower from the stored state and log. ``applied`` may be ahead of the saved commit
+        index. ``unsynced`` says that the stored state may not be durable yet, as after a snapshot, so no
+        message is sent before the next sync. Raises :class:`InvariantViolation` if the hard state does not
+        fit the log."""
         self._state: Final = State(
             replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
         )
@@ -291,12 +292,13 @@ class Replica(Ordering):
 
 
 def _commit_trail_max(s: State, entries: Sequence[Entry]) -> int:
-    """By how many entries the commit index on disk may lag behind the actual one when ``entries`` are
-    written.
+    """Returns by how many entries the commit index on disk may lag behind the actual one when ``entries`` are
+    written. That is 0 until the saved index includes the last change of membership.
 
-    The saved commit index must not lag behind a change of membership, which takes effect when it is applied.
-    After a restart the replica would count votes by a membership that is two changes old, or wait for voters
-    that were destroyed because it had acknowledged a later entry.
+    A change takes effect only when it is applied, so a replica that restarts with an older commit index falls
+    back to an older membership. It could then count votes by a membership that is two changes old. Or it
+    could wait for the votes of removed replicas, which were destroyed because it seemed to know of their
+    removal.
     """
     for entry in entries:
         if entry.kind == EntryKind.MEMBERSHIP:

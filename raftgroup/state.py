@@ -24,7 +24,8 @@ from quorate.raftgroup.types import (
 
 
 class State(CommonState):
-    """Everything that a Raft replica knows. Only its ``Replica`` refers to it."""
+    """The complete consensus state of one Raft replica. It is private to that ``Replica``, which passes it to
+    this package's functions."""
 
     __slots__ = (
         "acknowledge",
@@ -152,9 +153,12 @@ def drop_leader_state(s: State) -> None:
 
 
 def install_members(s: State, *, heard: bool = False) -> None:
-    """On a leader: makes sure that each member has a :class:`Progress`. With ``heard``, new members count as
-    active until the next quorum check. They are also sent the last entry at once, because the next entry may
-    be a long time away."""
+    """On a leader: creates a :class:`Progress`, the record of replication, for each member that has none.
+
+    ``heard`` is set after a change of membership. New members then count as responsive until the next quorum
+    check. They are also sent the log's last entry at once, so that they start to catch up without waiting for
+    the next write.
+    """
     membership = s.membership
     members = dict.fromkeys(
         membership.incoming + membership.outgoing + membership.learners + membership.learners_next

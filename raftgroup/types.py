@@ -29,7 +29,8 @@ def lost_entries(replica: int, last: int, acknowledged: int) -> InvariantViolati
 
 
 class EntryKind:
-    """The meaning of an entry's data. Never renumber."""
+    """The kinds of log entries, which say how to interpret an entry's data. Never renumber them: the numbers
+    are stored in logs."""
 
     NORMAL: Final = 0
     """An entry of the application. This package does not interpret its data."""
@@ -42,7 +43,8 @@ class EntryKind:
 
 
 class Entry:
-    """A log entry. Only ``record`` may change: the encoded form that a store keeps for later use."""
+    """A log entry. It is immutable except for ``record``, in which the store caches the entry's encoded
+    form."""
 
     __slots__ = ("data", "index", "kind", "record", "term")
 
@@ -90,11 +92,14 @@ class Message:
     """One message between replicas of a group. Never changed once it is handed on.
 
     ``term`` is the sender's (for PRE_VOTE and a granted PRE_VOTE_REPLY: the term that the campaign is for).
+    The table shows what the other fields hold in Raft. "Last" is the last index of the sender's log or
+    snapshot, and "previous" is the index before ``entries``. "Capped" is the leader's commit index, but at
+    most the last index that the receiver has acknowledged.
 
     ===============  ==========  =========  ========  ====================================================
     kind             index       log_term   commit    further
     ===============  ==========  =========  ========  ====================================================
-    PRE_VOTE, VOTE   last        its term   commit    ``context`` 1: a leadership transfer, leases ignored
+    PRE_VOTE, VOTE   last        its term   commit    ``context`` 1: the leader asked for this election
     .._REPLY                                          ``reject``; a replica that is no voter adds a committed
                                                       entry, in ``commit`` and ``log_term``
     APPEND           previous    its term   leader's  ``entries``
@@ -166,7 +171,8 @@ class HardState(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """A group's configuration; joint while ``outgoing`` is not empty (thesis, section 4.3)."""
+    """A group's voters (``incoming``) and learners. During a change by joint consensus, ``outgoing`` has the
+    old voters, and decisions need a majority of both sets (thesis, section 4.3)."""
 
     incoming: tuple[ReplicaId, ...]
     outgoing: tuple[ReplicaId, ...] = ()
@@ -176,7 +182,8 @@ class Membership:
 
 
 class Role:
-    """A replica's part in its group."""
+    """The roles of a replica in the consensus protocol. A pre-candidate is asking whether the voters would
+    elect it."""
 
     FOLLOWER: Final = 0
     PRE_CANDIDATE: Final = 1
@@ -192,8 +199,9 @@ class ReadState(NamedTuple):
 
 
 class Ready:
-    """The work that the host must do for a replica, in this order. The replica then counts ``entries`` as
-    written, though not synced, and ``committed`` as being applied."""
+    """A batch of work that the driver must do for a replica, in this order: write, send, apply, answer reads.
+    Once the replica has returned the batch, it counts ``entries`` as written, though not synced, and
+    ``committed`` as being applied."""
 
     __slots__ = (
         "committed",
@@ -232,7 +240,9 @@ class Ready:
 
     @property
     def must_sync(self) -> bool:
-        """Whether a sync is needed. A new hard state alone needs none, until a message depends on it."""
+        """Whether the driver must sync the disk for this batch: it has log entries, or messages that may be
+        sent only after a sync. A changed term, vote or commit index alone needs no sync until a message
+        depends on it."""
         return bool(self.entries) or bool(self.messages_after_sync)
 
 
@@ -240,13 +250,15 @@ class LogReader(Protocol):
     """The stored part of a group's log, as written, though perhaps not synced."""
 
     def first_index(self) -> Index:
-        """Index of the first entry kept; 1 when nothing was cut."""
+        """Returns the index of the oldest entry that log compaction has not removed; 1 if the log was never
+        compacted."""
 
     def last_index(self) -> Index:
         """Index of the last entry stored; ``first_index() - 1`` when there is none."""
 
     def term(self, index: Index) -> Term:
-        """Term of a stored entry, or of the one just before the first kept (0 at index 0)."""
+        """Returns the term of the stored entry at ``index``. It also works for the last entry that compaction
+        has removed, and returns 0 for index 0."""
 
     def entries(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
         """Returns the first entries of the range ``low <= index < high_exclusive``: always at least one, and
@@ -262,7 +274,7 @@ class Random(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """A replica's limits and timing. The host defines the length of a tick; Quorate's is 50 ms."""
+    """A replica's limits and timing. The driver defines the length of a tick; Quorate's is 50 ms."""
 
     election_ticks: int = 10
     """The timeout before a campaign is random, from ``election_ticks`` to ``2 * election_ticks - 1``."""
@@ -272,9 +284,9 @@ class Config:
     inflight_messages_max: int = 256
     inflight_bytes_max: int = 8 << 20
     committed_bytes_max: int = 1 << 20
-    """Entry bytes handed out for applying in one Ready."""
+    """The maximum size of the committed entries that one Ready gives to the driver for applying."""
     unapplied_max: int = 4096
-    """No more entries are handed out while this many are not applied yet."""
+    """The driver gets no more committed entries while it has this many still to apply."""
     uncommitted_bytes_max: int = 32 << 20
     """The leader refuses proposals while this many bytes of its entries are uncommitted."""
     tail_bytes_max: int = 2 << 20
@@ -284,7 +296,8 @@ class Config:
     """How many entries the saved commit index may lag behind the actual one. Saving it with every entry would
     cost an extra row in each write."""
     quiesces: bool = False
-    """Whether the group may quiesce, see ``quiescence.py``. The host must watch the leader's host then."""
+    """Whether the group may quiesce, see ``quiescence.py``. A follower's node must then detect the failure of
+    the leader's node, since no heartbeats arrive."""
 
 
 class ReplicaStatus(NamedTuple):

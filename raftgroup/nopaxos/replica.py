@@ -79,7 +79,8 @@ class NoPaxosReplica(Ordering):
         unsynced: bool = False,
     ) -> None:
         """Takes the same arguments as a Raft replica. The replica starts as a follower, and never acts as the
-        leader or the sequencer of the view in ``hard_state``."""
+        leader or the sequencer (the member that assigns log indexes) of the view in ``hard_state``, because a
+        restart loses the state of these roles."""
         self._state: Final = State(
             replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
         )
@@ -212,7 +213,7 @@ class NoPaxosReplica(Ordering):
 
     def resign(self) -> None:
         """Becomes a follower without a leader, and notifies all voters. A follower notifies them too, because
-        it may be the sequencer."""
+        it may be the sequencer, the member that assigns log indexes, which the leader must then replace."""
         s = self._state
         become_follower(s)
         s.goal = UNHEARD
@@ -314,8 +315,9 @@ def _step_leader(s: State, lead: Leading, m: Message) -> None:
 
 
 def _tick_leader(s: State, lead: Leading, beats: bool) -> None:
-    """Advances a leader by one tick: checks that a quorum and the sequencer are alive, sends heartbeats if
-    ``beats``, and times out leadership transfers and requests for missing slots."""
+    """Advances a leader by one tick: checks that a quorum and the sequencer (the member that assigns log
+    indexes) are alive, sends heartbeats if ``beats`` says that they are due, and times out leadership
+    transfers and requests for missing log entries."""
     config = s.config
     lead.stalled_ticks = lead.stalled_ticks + 1 if lead.pending else 0
     timeouts = LOSING_TIMEOUTS if lead.has_lost else STALLED_TIMEOUTS

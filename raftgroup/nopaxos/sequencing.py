@@ -16,8 +16,8 @@ from quorate.raftgroup.types import NOBODY, Entry, EntryKind, Index, Message, Me
 
 
 def propose(s: State, data: bytes, kind: int) -> Index | None:
-    """Queues a proposal for the sequencer, and returns its ticket: the leader's serial number for the
-    proposal. Returns None if this replica cannot accept proposals now."""
+    """Queues a proposal for the sequencer, the member that assigns log indexes. Returns its ticket: the
+    leader's serial number for the proposal. Returns None if this replica cannot accept proposals now."""
     lead = s.leading
     if lead is None or lead.is_sealed or s.transferee != NOBODY:
         return None
@@ -35,14 +35,15 @@ def propose(s: State, data: bytes, kind: int) -> Index | None:
 
 
 def may_submit(s: State, lead: Leading) -> bool:
-    """Whether the leader has proposals to send to the sequencer, and the limit on bytes in flight allows
-    it."""
+    """Whether the leader has proposals to send to the sequencer (the member that assigns log indexes), and
+    the limit on bytes in flight allows it."""
     return lead.next_submit < lead.next_ticket and lead.submitted_bytes < s.config.inflight_bytes_max
 
 
 def submit(s: State, lead: Leading, bytes_max: int) -> None:
-    """Sends the next proposals to the sequencer. With ``bytes_max`` 0 it sends none; the reply then shows
-    whether earlier ones were lost."""
+    """Sends the leader's next proposals, up to about ``bytes_max`` bytes, to the sequencer, the member that
+    assigns their log indexes. With ``bytes_max`` 0 the message is empty, and only serves to learn from the
+    reply whether earlier proposals were lost."""
     previous, size = Index(lead.next_submit - 1), 0
     entries: list[Entry] = []
     while size < bytes_max and lead.next_submit < lead.next_ticket:
@@ -75,8 +76,8 @@ def submit(s: State, lead: Leading, bytes_max: int) -> None:
 
 def on_submit(s: State, m: Message) -> None:
     """On the sequencer: assigns the next log index to each entry that the leader has submitted, even if
-    earlier submissions were lost, and sends the entries to all members. The leader gets them without their
-    data, if it asks for that.
+    earlier submissions were lost, and sends the entries to all members. The leader already has the entries'
+    data, and can ask for its copy to omit them.
 
     The counter of assigned indexes is only in memory. A sequencer that has lost the counter by a restart
     rejects the submission, and the leader then changes the view.
@@ -143,8 +144,9 @@ def on_ordered(s: State, m: Message) -> None:
 
 
 def log_held(s: State) -> None:
-    """On a follower: appends buffered entries from the sequencer to the log. Stops at the first log index for
-    which no entry has arrived, or whose entry is not the leader's next proposal."""
+    """On a follower: appends to the log the buffered entries from the sequencer, the member that assigns log
+    indexes. Stops at the first index whose entry has not arrived, or is out of the order in which the leader
+    proposed."""
     while s.skipped != UNKNOWN:
         held = s.held.get(s.log.last + 1)
         if held is None or held[0] != s.log.last + 1 - s.skipped:
@@ -174,9 +176,9 @@ def on_gap_request(s: State, m: Message) -> None:
 
 
 def decide(s: State, lead: Leading) -> None:
-    """On the leader: appends the buffered entries from the sequencer that come next in the log. An entry that
-    is out of the order in which the leader proposed is replaced by a no-op. Then asks the peers for the next
-    entry if it is missing, and schedules lost proposals to be submitted again."""
+    """On the leader: appends to the log the next buffered entries from the sequencer, the member that assigns
+    log indexes. An entry that is out of the order in which the leader proposed is replaced by a no-op. Then
+    asks the peers for the next entry if it is missing, and schedules lost proposals to be submitted again."""
     log = s.log
     while (held := s.held.get(log.last + 1)) is not None:
         ticket, entry = held
@@ -205,8 +207,9 @@ def decide(s: State, lead: Leading) -> None:
 
 
 def on_gap_reply(s: State, lead: Leading, m: Message) -> None:
-    """Handles a peer's reply to the leader's request for missing entries. If even the sequencer's replica
-    lacks them, no other replica is likely to have them, so the leader fills the gap with no-ops."""
+    """Handles a peer's reply to the leader's request for missing entries. If even the sequencer, the member
+    that numbered and distributed them, lacks them, no other replica is likely to have them, so the leader
+    fills the gap with no-ops."""
     if m.entries:
         on_ordered(s, m)
     elif m.sender == lead.sequencer and m.index == s.log.last:
@@ -214,8 +217,8 @@ def on_gap_reply(s: State, lead: Leading, m: Message) -> None:
 
 
 def give_up_gap(s: State, lead: Leading) -> None:
-    """On the leader: stops waiting for entries that the sequencer has ordered but that never arrived, and
-    fills their places in the log with no-ops."""
+    """On the leader: stops waiting for entries that were assigned log indexes but never arrived, and fills
+    their places in the log with no-ops."""
     while s.log.last < lead.stamped and s.log.last + 1 not in s.held:
         _log_no_op(s, lead)
     decide(s, lead)
@@ -223,8 +226,9 @@ def give_up_gap(s: State, lead: Leading) -> None:
 
 
 def _log_no_op(s: State, lead: Leading) -> None:
-    """Appends a no-op to the leader's log. Members may have logged the sequencer's entry at this index, so
-    their further entries count towards a commit only once they have the no-op."""
+    """Appends a no-op to the leader's log, in place of an entry that was lost or out of order. Other members
+    may have logged the original entry at this index, so their later entries count towards a commit only once
+    they have replaced it by the no-op."""
     s.log.append(Entry(s.term, Index(s.log.last + 1), EntryKind.NO_OP, b""))
     s.skipped += 1
     s.uncommitted_bytes += ENTRY_BYTES

@@ -126,7 +126,8 @@ class Leading:
 
         # As the sequencer's client.
         self.pending: Final[dict[int, Entry]] = {}
-        """Proposals that are not in the log yet, by ticket. Their index is the ticket."""
+        """The proposals that are not in the log yet, by ticket (the leader's serial number for a proposal).
+        Until an entry is logged, its ``index`` field holds the ticket."""
         self.next_ticket = self.next_submit = first + 1
         """The ticket for the next proposal, and the next ticket to send to the sequencer. Invariant:
         ``first < next_submit <= next_ticket``."""
@@ -265,8 +266,8 @@ def become_follower(s: State) -> None:
 
 
 def enter_view(s: State, view: Term) -> None:
-    """Moves to a later view. From now on the replica logs no entries from the sequencer of an earlier
-    view."""
+    """Makes the replica a follower in the later view ``view``. From now on it ignores the entries that an
+    earlier view's sequencer (the member that assigns log indexes) sends."""
     become_follower(s)
     s.term, s.vote, s.term_unsynced = view, NOBODY, True
     s.matched, s.skipped, s.leader_last, s.acknowledge, s.counter = s.commit, UNKNOWN, Index(0), False, 0
@@ -288,8 +289,8 @@ def follow(s: State, m: Message) -> None:
 
 
 def release(s: State, slot: int) -> None:
-    """Drops the entry with the log index ``slot`` from the buffer of entries that came from the sequencer and
-    are not logged yet."""
+    """Drops the entry with the log index ``slot`` from the buffer of entries that have arrived but could not
+    be appended to the log yet."""
     held = s.held.pop(slot, None)
     if held is not None:
         s.held_bytes -= len(held[1].data) + ENTRY_BYTES
@@ -325,7 +326,7 @@ def adopt(s: State, entries: Sequence[Entry], commit: Index) -> None:
 
 def slice_after(s: State, previous: int) -> Sequence[Entry]:
     """Returns the entries after the log index ``previous``, as many as fit into one message. The result is
-    empty if there are none, or if they were cut from the log."""
+    empty if there are none, or if log compaction has removed them."""
     log = s.log
     if previous >= log.last or previous + 1 < log.first():
         return ()

@@ -60,7 +60,8 @@ def trust(s: State, match: Index, commit: Index) -> None:
 
 
 def on_copy(s: State, m: Message) -> None:
-    """On a follower: merges the part of the leader's log that a COPY message carries."""
+    """On a follower: merges entries that the leader has sent from its own log (a COPY message), to fill a gap
+    or to replace entries that differ."""
     follow(s, m)
     trust(s, m.index, m.commit)
     adopt(s, m.entries, m.commit)
@@ -73,8 +74,8 @@ def on_copy(s: State, m: Message) -> None:
 
 
 def on_heartbeat(s: State, m: Message) -> None:
-    """Handles a heartbeat on a follower: advances the commit index, and acknowledges the log again if the
-    leader still lacks an acknowledgement."""
+    """Handles a heartbeat on a follower: advances the commit index, and reports where this log ends if the
+    leader does not know it to be complete."""
     follow(s, m)
     trust(s, m.hint, m.commit)
     s.leader_last = max(s.leader_last, m.index)
@@ -88,8 +89,9 @@ def on_heartbeat(s: State, m: Message) -> None:
 
 
 def on_logged(s: State, lead: Leading, p: Member, m: Message) -> None:
-    """Handles a member's report of how far its log is durable. Entries that the member got from the sequencer
-    count towards a commit only if the member has all of the leader's no-ops."""
+    """Handles a member's report of how far its log is durable. Members get most entries from the sequencer,
+    which assigns log indexes, and the leader may have replaced some of them by no-ops. So these entries count
+    towards a commit only if the member has all of the leader's no-ops."""
     p.active = p.is_up = True
     p.match = max(p.match, m.commit)
     if m.context == s.skipped + 1:
@@ -130,13 +132,14 @@ def hand_over(s: State, p: Member) -> None:
 
 def may_copy(s: State, p: Member) -> bool:
     """Whether the leader should send the member entries from its own log now: the member lacks entries and
-    has asked for them, needs no snapshot, and no earlier COPY message is in flight."""
+    has asked for them, needs no snapshot, and no earlier message with such entries is in flight."""
     is_free = not p.copy_ticks or p.match >= p.copied
     return p.wants_copy and is_free and p.match < s.log.last and not p.needs_snapshot
 
 
 def copy(s: State, lead: Leading, p: Member) -> None:
-    """Sends a member the next part of the log."""
+    """Sends the member ``p`` the next entries that it lacks from the leader's log. If compaction has removed
+    them, marks the member as needing a snapshot instead."""
     entries = slice_after(s, p.match)
     if not entries:
         p.needs_snapshot = True
@@ -162,9 +165,10 @@ def copy(s: State, lead: Leading, p: Member) -> None:
 
 
 def send_heartbeats(s: State, lead: Leading) -> None:
-    """Sends every member a heartbeat. A member that was heard since the last quorum check need not reply,
-    unless reads wait or the sequencer is slow to order proposals. On a saturated link, a reply that is only
-    requested after one quorum check may come too late for the next."""
+    """Sends every member a heartbeat. A member that has replied since the leader last checked its quorum need
+    not reply again, unless reads wait or proposals are slow to reach the log. Slow proposals suggest a
+    saturated link, on which a reply that is requested only after one quorum check may come too late for the
+    next."""
     context = s.reads.newest()
     is_prompt = not context and lead.stalled_ticks <= s.config.heartbeat_ticks
     for p in lead.peers:

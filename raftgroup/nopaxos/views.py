@@ -94,7 +94,8 @@ def on_timeout_now(s: State, m: Message) -> None:
 
 def change_view(s: State, shunned: ReplicaId = NOBODY) -> None:
     """Begins a view change with this replica as the candidate. A replica that is no voter becomes a follower
-    instead. ``shunned`` is a sequencer that has failed, and should not be chosen again."""
+    instead. ``shunned`` is a member that has failed as the sequencer, which assigns log indexes, and should
+    not get that role again."""
     if s.id in s.voters:
         _become_candidate(s, shunned)
     else:
@@ -112,8 +113,8 @@ def _become_candidate(s: State, shunned: ReplicaId) -> None:
 
 
 def request_reports(s: State) -> None:
-    """On a candidate: asks the voters to report their logs, once the new view is durable, and repeats an
-    unanswered fetch. The requests also restart the voters' election timers."""
+    """On a candidate: asks the voters for summaries of their logs, once the new view is durable, and repeats
+    any unanswered request for missing entries. The requests also restart the voters' election timers."""
     for voter in sorted(s.voters - {s.id, s.shunned}):
         s.messages_after_sync.append(Message(MessageKind.VIEW_REQUEST, s.id, voter, s.term))
     s.shunned, s.is_fetching = NOBODY, False
@@ -188,8 +189,8 @@ def _next_source(s: State) -> ReplicaId:
 
 
 def _lacks_membership(s: State) -> bool:
-    """Whether the candidate may have a committed change of membership still to apply. It may then need
-    reports from other voters."""
+    """Whether the candidate may have a committed change of membership still to apply. It must not lead before
+    it has applied that change, because the change may alter which voters form a majority."""
     if s.commit - s.applied > UNAPPLIED_MAX:
         return True
     return last_of_kind(s, (EntryKind.MEMBERSHIP,), s.applied, s.commit) > s.applied
@@ -225,7 +226,8 @@ def on_fetched(s: State, m: Message) -> None:
 
 
 def _lead(s: State) -> None:
-    """Makes the candidate the leader of its view. The voter that reported first becomes the sequencer."""
+    """Makes the candidate the leader of its view. The voter that answered the candidate first becomes the
+    sequencer, the member that assigns log indexes."""
     first = Index(s.log.last + 1)
     sequencer = next((voter for voter in s.reports if voter in s.membership.incoming), s.id)
     lead = s.leading = Leading(s.id, sorted(members_of(s.membership) | {s.id}), sequencer, first)

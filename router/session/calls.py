@@ -53,7 +53,7 @@ class CallKind:
 
 
 class Trace(Protocol):
-    """The span of a traced call."""
+    """The tracing span of one call, to which the session reports each attempt to send the call."""
 
     def sent(self, address: str) -> bytes:
         """Records that the call's request is being sent to the node at ``address``. Returns the trace context
@@ -77,7 +77,9 @@ class ReplicaRead:
 
 
 class Call:
-    """One call. The session core owns it until it is finished; then ``answer`` or ``error`` is set.
+    """One operation that the client has started, such as a command or a query, with its route, its retry
+    state and its outcome. The session owns the call until it is finished; then ``answer`` or ``error`` is
+    set.
 
     A query or a resolution of a name that does not exist finishes with neither.
 
@@ -166,7 +168,8 @@ class Call:
         self.key: bytes | None = None
         self.partition = 0
         self.spread = 0
-        """The number of partitions that ``partition`` is one of; 0 for a pinned primitive."""
+        """The primitive's number of partitions; 0 if it is pinned, so that its only partition is in the slot
+        of its name."""
         self.slot = SlotId(0)
         self.group = -1
         """The group that the call was routed to; negative before that."""
@@ -179,7 +182,7 @@ class Call:
 
         # For commands: the sequence, the record that carries it, and the withdrawal.
         self.incarnation = 0
-        """The incarnation of the pipeline that gave this command its sequence number; see
+        """The id of the deduplication table to which this command's sequence number belongs; see
         ``Pipeline.incarnation``."""
         self.sequence = 0
         self.answered = False
@@ -190,13 +193,15 @@ class Call:
         self.is_alone = False
         """The call must not share a record with others any more."""
         self.is_cancelled = False
-        """The caller gave up. A no-op takes the call's sequence number until that is answered."""
+        """Whether the caller gave up. If the command must be resent, a no-op with its sequence number is sent
+        instead."""
         self.refusal: Answer | None = None
         """The answer by which a node refused a retry of this command, if one did. The client then sends a
         CANCEL under the same sequence number, whose answer tells whether an earlier copy took effect."""
         self.is_kept = False
-        """The answer to this deferred call is not acknowledged before ``SessionCore.collect``, so that the
-        call can still be withdrawn."""
+        """Whether the group must keep its stored answer until the caller has received it
+        (``SessionCore.collect``). Until then the client can still withdraw the call, and so give back what it
+        was granted."""
         self.withdraws: Call | None = None
         """The deferred call that this command withdraws."""
         self.withdrawal: Call | None = None
@@ -227,15 +232,19 @@ class Call:
 
     @property
     def is_attend(self) -> bool:
-        """Whether this call is an ATTEND: a request to be told when the deletion of a primitive begins in
-        which the client holds a grant."""
+        """Whether this call asks the group to notify the client when a primitive starts to be deleted
+        (``SessionOp.ATTEND``). A client sends such a request while it holds a grant of the primitive, such as
+        a lock."""
         return self.type == Type.SESSION and self.op == SessionOp.ATTEND
 
     @property
     def is_only_a_wait(self) -> bool:
-        """Whether this is a deferred call whose whole effect is undone by a withdrawal or by the session's
-        end, like a wait for a lock. That excludes catalog commands, and commands that store their body,
-        except for an election's candidacy."""
+        """Whether this call only waits for a grant, such as a lock, so that nothing of it remains if the
+        client withdraws it or the session ends.
+
+        Commands to a catalog do not count. Nor do commands that store a value, except for a candidacy in an
+        election.
+        """
         return self.deferred and self.type != Type.CATALOG and (not self.body or self.type == Type.ELECTION)
 
     def unwrap(self) -> Answer | None:
@@ -254,13 +263,20 @@ class Call:
         self.group = -1
 
     def forget_request(self) -> None:
-        """Ignores answers to requests that were sent for this call."""
+        """Detaches the call from the connection on which it was sent, so that a late answer from there is
+        ignored."""
         if self.link is not None:
             self.link.answered(self.request)
 
     def command_record(self, head: bytes, acknowledged: int, exceptions: tuple[int, ...]) -> bytes:
-        """Encodes the command's record, or a no-op with the same sequence if the call was cancelled. ``head``
-        comes from :func:`records.command_head`."""
+        """Encodes this command as a record that begins with the header ``head``; see
+        :func:`records.command_head`. The record also lets the group drop its stored answers up to the
+        sequence number ``acknowledged``, except for the numbers in ``exceptions``.
+
+        A cancelled call is encoded as a no-op, which only uses up its sequence number. A call whose retry was
+        refused is encoded as ``SessionOp.CANCEL``, a no-op whose answer tells whether an earlier attempt took
+        effect.
+        """
         type_, op, args, body = self.type, self.op, self.args, self.body
         if self.is_cancelled:
             type_, op, args, body = Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b""
@@ -282,7 +298,9 @@ class Call:
     def batch_record(
         self, head: bytes, calls: list[Call], acknowledged: int, exceptions: tuple[int, ...]
     ) -> bytes:
-        """Encodes one record for all ``calls``, of which this is the first."""
+        """Encodes the commands ``calls``, of which this call is the first, as one record that begins with the
+        header ``head``. The record also lets the group drop its stored answers up to the sequence number
+        ``acknowledged``, except for the numbers in ``exceptions``."""
         return join_batch(
             head,
             self.sequence,
@@ -349,9 +367,11 @@ class QueryEncoder:
 
 
 class CallQueue:
-    """A FIFO queue. Cancelled calls are skipped, and removed before they outnumber the others.
+    """A FIFO queue of calls. A cancelled call stays in place and is skipped, until cancelled calls make up
+    most of the queue and are purged.
 
-    It has two lists, because compiled code works on lists directly, and calls a deque through Python."""
+    The queue uses two lists instead of a deque, because lists are faster in code that mypyc has compiled.
+    """
 
     __slots__ = ("_back", "_dead", "_front")
 
@@ -462,7 +482,8 @@ class QueryQueue(CallQueue):
         return taken
 
     def ask_again(self) -> None:
-        """Queues all unanswered queries again, to be sent another way."""
+        """Puts all sent and unanswered queries back at the front of the queue, so that they are sent again,
+        possibly to another node."""
         for call in reversed(self._asked):
             call.forget_request()
             self.push_front(call)
@@ -470,8 +491,8 @@ class QueryQueue(CallQueue):
 
 
 class IdleRow(NamedTuple):
-    """Describes a deduplication table in a slot that the client has abandoned to expire, after all its
-    commands were answered."""
+    """What the client remembers of its deduplication table in a slot when it stops using that table, with all
+    commands answered. With these values it can later test whether the group has let the table expire."""
 
     epoch: int
     """The slot's epoch when the client abandoned the deduplication table."""
@@ -510,7 +531,8 @@ class SessionContext:
         self.level = 0
         """The highest feature level of the cluster that any node has reported."""
         self.has_level_of_holds = False
-        """Whether the cluster is known to have feature level 8 (``LEVEL_OF_HOLDS``), which supports JOIN."""
+        """Whether the cluster is known to have feature level 8 (``LEVEL_OF_HOLDS``), at which a client can
+        ask a moved slot's new group to attach its grants there to its registration (JOIN)."""
         self.has_many_waits = False
         """Whether the cluster is known to have ``LEVEL_OF_MANY_WAITS``, at which groups store more answers
         for each session."""
@@ -519,24 +541,27 @@ class SessionContext:
         self._first_epochs: Final[dict[int, int]] = {}
         """By slot: its epoch when the client first numbered commands there."""
         self._incarnation = 0
-        """The highest incarnation that this client has given to a pipeline, in any slot."""
+        """The highest id that this client has given to one of its deduplication tables, in any slot."""
         self.used_numbers: Final[dict[int, dict[int, IdleRow | None]]] = {}
         """Below feature level 8, by slot and session number: the deduplication tables that the client has
         abandoned. The value is None if the client cannot test whether the table has expired; see
         ``former_moves.py``."""
 
     def must_join(self, slot: int) -> bool:
-        """Whether the client must send a JOIN, which replaces its old state in a moved slot, before it starts
-        a new series of commands in the slot. That is so if the slot has moved since the client first used it.
-        The slot may have brought an old deduplication table along, and the group would mistake a new first
-        command for a retry."""
+        """Whether the client must ask the group for an empty deduplication table in ``slot`` (with a JOIN
+        request) before it numbers its commands there from 1 again.
+
+        That is so, from feature level 8 on, if the slot has moved since the client first used it. The slot
+        may have brought the client's old table along, and the group would mistake the new command 1 for a
+        retry.
+        """
         return self.has_level_of_holds and self._first_epochs.get(slot, self.epoch(slot)) != self.epoch(slot)
 
     def begin_plainly(self, slot: int, number: int) -> int:
-        """Records that the client starts numbering commands in ``slot`` under the session number ``number``,
-        without the JOIN request that a moved slot would need.
+        """Records that the client starts numbering its commands in ``slot`` in the usual way, in which the
+        first command creates the deduplication table. Only a moved slot needs a separate request for that.
 
-        Returns the id (incarnation) of this series of commands, which equals ``number``.
+        Returns the id of the new table (its incarnation), which is simply the session number ``number``.
         """
         if slot not in self._first_epochs:
             self._first_epochs[slot] = self.epoch(slot)
@@ -544,17 +569,19 @@ class SessionContext:
         return number
 
     def next_incarnation(self) -> int:
-        """Returns a new id (incarnation), higher than all earlier ids, for a series of commands that the
-        client starts in a moved slot."""
+        """Returns the id (incarnation) for a new deduplication table of this client in a moved slot. The id
+        is higher than all earlier ids, so the group can tell the new table from an old one."""
         self._incarnation += 1
         return self._incarnation
 
     def epoch(self, slot: int) -> int:
-        """The slot's epoch in the shard map; 0 for the slot that stands for a whole group."""
+        """Returns the slot's epoch in the client's shard map. It is 0 if there is no map yet, and for
+        ``GROUP_SLOT``, the pseudo-slot of requests that address a whole group."""
         return 0 if self.shard_map is None or slot == GROUP_SLOT else self.shard_map.epoch(slot)
 
     def finish(self, call: Call, answer: Answer | None, error: Exception | None = None) -> None:
-        """Sets a call's outcome, unless it has one or was cancelled."""
+        """Sets a call's answer and error, and queues the call to be reported as finished. Does nothing if the
+        call is already finished or cancelled."""
         if not call.done:
             call.done, call.answer, call.error = True, answer, error
             self.finished.append(call)

@@ -27,16 +27,20 @@ class CatalogRequests:
 
     def delete(self, now_ms: int, ref: Reference, *, token: Any = None) -> Call:
         """Starts deleting a primitive, and completes that even if the caller gives up. The answer comes when
-        the deletion is done: ``OK``, or ``CONDITION`` if the primitive does not exist or another call deletes
-        it."""
+        the deletion is done: ``OK``, or the code ``CONDITION`` (nothing changed) if the primitive does not
+        exist or another call deletes it."""
         call = self._made(CallKind.COMMAND, CatalogOp.DELETE, [ref.namespace, ref.name, ref.type], token)
         call.name = (ref.namespace, ref.name)
         call.deferred = call.carry_on = True
         return self._dispatcher.start(now_ms, call)
 
     def transact(self, now_ms: int, slot: int, body: bytes, *, grants: bool, token: Any = None) -> Call:
-        """Starts a transaction; see ``CatalogOp.TRANSACT``. One that ``grants`` something can be withdrawn.
-        Raises Overloaded if too many calls are under way."""
+        """Starts a transaction on primitives of ``slot``. ``body`` has its encoded steps; see
+        ``CatalogOp.TRANSACT``.
+
+        ``grants`` says that a step acquires a grant, which the client must give back if the caller is
+        cancelled. Raises Overloaded if too many calls are under way.
+        """
         call = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.TRANSACT, NO_ARGUMENTS, body)
         call.slot, call.deferred, call.is_alone, call.token = SlotId(slot), grants, True, token
         return self._dispatcher.start(now_ms, self._dispatcher.admit(call))
@@ -55,7 +59,9 @@ class CatalogRequests:
     def lookup(
         self, now_ms: int, namespace: str, name: str, *, token: Any = None, settings: bool = False
     ) -> Call:
-        """Starts looking up a name; see ``CatalogOp.LOOKUP``."""
+        """Starts looking up a name in its catalog. The answer is the primitive's description (an encoded
+        ``Found``), or has the code ``CONDITION`` if the name does not exist. With ``settings``, the
+        description has the values that ``configure`` has set instead of the configuration at creation."""
         args: list[Any] = [namespace, name, True] if settings else [namespace, name]
         call = self._made(CallKind.QUERY, CatalogOp.LOOKUP, args, token)
         call.name = (namespace, name)
@@ -72,14 +78,16 @@ class CatalogRequests:
         *,
         token: Any = None,
     ) -> Call:
-        """Starts fetching a page of a group's names; see ``CatalogOp.LIST``. The shard map must be known."""
+        """Starts fetching one page of the sorted names of the primitives in ``group``; see
+        ``CatalogOp.LIST``. The page has names that begin with ``prefix`` and sort after ``after``. ``type``
+        selects one type of primitive, or all types if it is 0. The shard map must be known."""
         args = [namespace, prefix, after, PAGE_NAMES, type]
         call = self._made(CallKind.QUERY, CatalogOp.LIST, args, token)
         call.slot, call.group = GROUP_SLOT, group
         return self._dispatcher.start(now_ms, call)
 
     def map(self, now_ms: int, *, token: Any = None) -> Call:
-        """Starts waiting for the shard map."""
+        """Returns a call that finishes as soon as the client has a shard map."""
         call = Call(CallKind.RESOLVE, Type.CATALOG, 0, NO_ARGUMENTS, b"")
         call.token = token
         return self._dispatcher.start(now_ms, call)

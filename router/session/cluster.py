@@ -52,9 +52,9 @@ class ClusterUpdates:
         """The last ``BOOTS_MAX`` distinct boot ids from nodes' WELCOME frames, newest first."""
 
     def seen(self) -> Seen | None:
-        """Returns the highest revisions that this client has seen, to send in its HELLO; None unless the
-        cluster is known to have a single node. A node that stores its data in a database uses them to detect
-        lost writes."""
+        """Returns the highest revisions that this client has seen, to send in its handshake with a node; None
+        unless the cluster is known to have a single node. A node that stores its data in a database uses them
+        to detect lost writes."""
         if self._cluster_id is None or not self._connections.routes.is_of_one_node:
             return None
         groups = sorted(self._dispatcher.groups.values(), key=lambda group: -group.used_ms)
@@ -62,8 +62,10 @@ class ClusterUpdates:
         return Seen(self._cluster_id, self._boot_ids, revisions[:SEEN_GROUPS_MAX])
 
     def on_welcome(self, now_ms: int, link: NodeLink, payload: bytes) -> bool:
-        """Handles a WELCOME and returns whether the connection is of use. Raises :class:`ProtocolError` if
-        the node belongs to another cluster or has no common version."""
+        """Handles the handshake reply (WELCOME) by which a node accepts this client. Returns False if the
+        connection is redundant, because the client is already connected to that node. Raises
+        :class:`ProtocolError` if the node belongs to another cluster or shares no protocol version with the
+        client."""
         welcome = decode_welcome(payload)
         link.protocol.negotiated = accept_welcome(welcome)
         if self._cluster_id is None:
@@ -96,8 +98,9 @@ class ClusterUpdates:
         self._watches.fail_all(now_ms, error)
 
     def on_refused(self, payload: bytes) -> str:
-        """Returns why a node refuses the session for now. Raises :class:`ProtocolError` for a refusal that a
-        retry cannot change, and :class:`PermissionDenied` for one that concerns the user."""
+        """Decodes a node's refusal of the handshake, and returns its reason if a later try may succeed.
+        Raises :class:`PermissionDenied` if the node denies the client access, and :class:`ProtocolError` if
+        their protocols or versions are incompatible."""
         code, text = decode_refused(payload)
         if code == _DENIED:
             raise PermissionDenied(text)
@@ -106,9 +109,9 @@ class ClusterUpdates:
         return text
 
     def on_map(self, now_ms: int, items: list[Any], blob: bytes) -> None:
-        """Handles a MAP frame: routes calls and watches to the groups that now own their slots. An empty
-        ``blob`` means that the node has no newer shard map. ``items`` may have the cluster's feature level
-        and election timeout."""
+        """Handles a node's reply with the encoded shard map in ``blob``: routes calls and watches to the
+        groups that now own their slots. An empty ``blob`` means that the node has no newer shard map.
+        ``items`` may have the cluster's feature level and election timeout."""
         self._connections.map_came(now_ms)
         if items and type(items[0]) is int and items[0] >= LEVEL_OF_HOLDS:
             self._context.level = max(self._context.level, items[0])
@@ -147,7 +150,9 @@ class ClusterUpdates:
             group.map_came()
 
     def on_leaders(self, items: list[Any]) -> None:
-        """Handles LEADERS: remembers which nodes lead the groups that requests were forwarded to."""
+        """Handles the frame (LEADERS) in which a node that has forwarded the client's requests names the
+        leaders of their groups, so that the client can send to them directly. ``items`` has pairs of a group
+        id and a node id."""
         leaders, groups = self._connections.routes.leaders, self._dispatcher.groups
         try:
             for group, node in items:

@@ -30,15 +30,16 @@ FAR_MS: Final = 60_000
 
 
 class RequestSource(Protocol):
-    """A group that may have requests to send."""
+    """An object that queues the client's requests for one group, and hands them over when a connection has
+    room."""
 
     @property
     def group(self) -> GroupId:
         """The group that the requests are for."""
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the requests that are to be sent now, while there is room. Returns whether there was room for
-        all."""
+        """Adds the requests that are ready to ``outgoing``, a connection's send buffer. Returns False if it
+        stopped because the connection has reached its limit of unanswered bytes."""
 
 
 class Outgoing:
@@ -56,15 +57,17 @@ class Outgoing:
         """The request id and the trace context of each traced call in the frame."""
 
     def add(self, group: GroupId, call: Call, record: bytes) -> bool:
-        """Sends a call's request. Returns whether there is room for another one."""
+        """Queues ``record``, the encoded request of ``call``, for sending. Returns whether the connection is
+        still below its limit of unanswered bytes."""
         request = self._begin(group, record, 1)
         self._track(call, request, request)
         call.batch_size = 1
         return self._link.inflight_bytes < self._connections.settings.link_bytes_max
 
     def add_batch(self, group: GroupId, calls: list[Call], record: bytes) -> bool:
-        """Sends one request for several calls. Each call gets an id, and the request carries the first.
-        Returns whether there is room for another one."""
+        """Queues ``record``, which encodes all of ``calls``, as one request. The calls get consecutive
+        request ids, of which only the first is sent. Returns whether the connection is still below its limit
+        of unanswered bytes."""
         first = self._begin(group, record, len(calls))
         for at, call in enumerate(calls):
             self._track(call, first + at, first)
@@ -97,7 +100,7 @@ class Outgoing:
 
     def cut(self) -> None:
         """Finishes the current frame of requests, and queues it for sending."""
-        if self._traces:  # The node needs them before the requests.
+        if self._traces:  # The node needs the trace contexts before the requests.
             self._connections.send(self._link, encode_control(FrameKind.TRACES, self._traces))
             self._traces = []
         if self._parts:
@@ -132,7 +135,9 @@ class Connections:
         settings: SessionSettings,
         token: Callable[[str], str] | None = None,
     ) -> None:
-        """``token`` returns the client's token for an address. It may raise ``PermissionDenied``."""
+        """``addresses`` are the first nodes to dial, and ``name`` is the client's display name. ``token``
+        returns the access token to present at an address, and raises ``PermissionDenied`` if it must not be
+        sent there."""
         self._token: Final = token
         self.routes: Final = Routes(addresses, random, settings)
         self.wake_ms = 0
@@ -154,7 +159,8 @@ class Connections:
             self.wake_ms = at_ms
 
     def take(self) -> tuple[list[tuple[int, bytes]], list[int], list[tuple[int, str]]]:
-        """Returns what the driver has to send, close and dial now."""
+        """Removes and returns the driver's pending work as three lists: (connection id, bytes) to send,
+        connection ids to close, and (connection id, address) to dial."""
         close, self._close = self._close, []
         dial, self._dial = self._dial, []
         return self.take_frames(), close, dial
@@ -180,8 +186,8 @@ class Connections:
         self._out.setdefault(link.connection, []).append(link.protocol.sending(frame))
 
     def fill(self, now_ms: int, group: RequestSource, link: NodeLink) -> bool:
-        """Sends the requests of ``group``. Returns False if the connection has no room for all of them
-        now."""
+        """Queues the waiting requests of ``group`` for sending on ``link``. Returns False if the connection
+        has reached its limit of unanswered bytes, so that some may be left."""
         if link.inflight_bytes >= self.settings.link_bytes_max:
             return False
         link.expect_reply(now_ms)
@@ -198,7 +204,8 @@ class Connections:
             self.request_map(now_ms, link, if_newer=False)
 
     def request_map(self, now_ms: int, link: NodeLink, *, if_newer: bool) -> None:
-        """Requests the shard map. Nodes of older releases ignore ``if_newer``."""
+        """Asks the node at ``link`` for its shard map. With ``if_newer``, the reply omits the map unless it
+        is newer than the client's. Nodes of older releases always send it."""
         shard_map = self.routes.shard_map
         self.expect(now_ms, link)
         link.maps_due += 1
@@ -226,8 +233,9 @@ class Connections:
     # --- Links --------------------------------------------------------------------------------------
 
     def opened(self, now_ms: int, link: NodeLink, seen: Seen | None = None) -> None:
-        """Sends the HELLO on a connection that the driver has just opened. Raises ``PermissionDenied`` if the
-        client's token must not be sent to that address."""
+        """Sends the client's handshake (HELLO) on a connection that the driver has just opened. ``seen`` has
+        the highest revisions that the client has seen, by which a node on a database detects lost writes.
+        Raises ``PermissionDenied`` if the client's token must not be sent to that address."""
         link.heard_ms = now_ms
         token = "" if self._token is None else self._token(link.address)
         self.send(link, encode_hello(self._name, token=token, seen=seen))
@@ -264,7 +272,7 @@ class Connections:
                 return link
         if routes.shard_map is not None:
             for node in routes.shard_map.nodes:
-                if len(routes.links) == len(routes.nodes):  # No other one is being dialed.
+                if len(routes.links) == len(routes.nodes):  # No connection is being opened.
                     self.dial_node(now_ms, node)
         return None
 
@@ -315,8 +323,9 @@ class Connections:
         self.wake_by(now_ms)  # Connect to another node if there is no other.
 
     def tick(self, now_ms: int) -> tuple[list[NodeLink], list[NodeLink]]:
-        """Probes and dials whatever is due. Returns the connections whose nodes have just fallen silent, and
-        those to close because they were silent for too long."""
+        """Sends the liveness probes and opens the connections that are due. Returns two lists of connections:
+        those whose nodes have just stopped answering, and those to close because their nodes have not
+        answered for too long."""
         settings = self.settings
         silent: list[NodeLink] = []
         dead: list[NodeLink] = []

@@ -93,10 +93,10 @@ class Output:
 
 
 class SessionCore:
-    """A client's session with a cluster.
+    """A client's session with a cluster, as a state machine that does no I/O itself.
 
-    ``session_id`` is 16 secret bytes. ``addresses`` are the ``host:port`` of at least one node. Nodes show
-    ``name`` to people.
+    ``session_id`` is 16 secret bytes. ``addresses`` are the ``host:port`` of at least one node. ``name`` is
+    the client's display name on the nodes.
     """
 
     def __init__(
@@ -110,7 +110,9 @@ class SessionCore:
         token: Callable[[str], str] | None = None,
         identity: str = "",
     ) -> None:
-        """``identity`` names the files with the client's token and certificate. Their contents may change."""
+        """``token`` returns the access token to present at an address. ``identity`` names, for error
+        messages, the files from which the token and the certificate are read. If it is set, a client that
+        loses access retries for a while, since an operator may be replacing these files."""
         self.session_id: Final = session_id
         given, settings = settings, replace(settings)
         self.settings: Final = settings
@@ -155,8 +157,15 @@ class SessionCore:
         carry_on: bool = False,
         token: Any = None,
     ) -> Call:
-        """Starts a command; see ``handle.ClientPort``. Raises :class:`Overloaded` if too many calls are under
-        way, and :class:`TooLarge` if the arguments are over their limit."""
+        """Starts the command ``op`` on the primitive ``ref``, and creates the primitive if needed.
+
+        The hash of ``key``, or else ``partition``, chooses the partition. ``deferred`` says that the command
+        may wait for a grant. With ``carry_on``, it is completed even if the caller is cancelled. ``token``
+        lets the driver find the waiting task. See also ``handle.ClientPort``.
+
+        Raises :class:`Overloaded` if too many calls are under way, and :class:`TooLarge` if the arguments are
+        over their limit.
+        """
         call = self._dispatcher.make(CallKind.COMMAND, ref, op, args, body, key, partition)
         call.create, call.deferred, call.carry_on, call.token = True, deferred, carry_on, token
         return self._dispatcher.start(now_ms, call)
@@ -174,8 +183,8 @@ class SessionCore:
         token: Any = None,
     ) -> Call:
         """Starts a query, linearizable unless ``read`` says otherwise. Its answer is None if the primitive
-        does not exist. Raises like :meth:`command`, and TypeError if ``read`` is no read level. A position of
-        another primitive fails the call."""
+        does not exist. Raises like :meth:`command`, and TypeError if ``read`` is no read level. A causal read
+        fails if the position in ``read`` belongs to another primitive."""
         level = Read.LINEARIZABLE if read is None or read is LINEARIZABLE else check_read(read).level
         call = self._dispatcher.make(CallKind.QUERY, ref, op, args, body, key, partition)
         call.token = token
@@ -189,8 +198,9 @@ class SessionCore:
         return self._dispatcher.start(now_ms, call)
 
     def resolve(self, now_ms: int, ref: Reference, *, create: bool = False, token: Any = None) -> Call:
-        """Starts resolving ``ref``, and creates the primitive if ``create`` is set. The answer is None if it
-        does not exist. Otherwise ``ref`` has its id and partitions when the call is finished."""
+        """Starts looking up the name in ``ref``, and creates the primitive if ``create`` is set. The answer
+        is None if it does not exist. Otherwise ``ref`` has its id and partitions when the call is
+        finished."""
         call = self._dispatcher.make(CallKind.RESOLVE, ref, 0, [])
         call.create, call.token = create, token
         return self._dispatcher.start(now_ms, call)
@@ -234,17 +244,17 @@ class SessionCore:
         return withdrawal
 
     def collect(self, call: Call) -> None:
-        """Reports that the caller has received the outcome of a call that was kept withdrawable until then
-        (``is_kept``), such as a wait for a lock. The call can then no longer be withdrawn, and the group may
-        drop its stored answer."""
+        """Reports that the caller has received the outcome of a call that may grant something, such as a
+        lock. Until now the group had to keep its stored answer, so that the grant could be given back if the
+        caller was cancelled. From now on the group may drop that answer."""
         group = self.groups.get(GroupId(call.group))
         if group is not None:
             group.collect(call)
 
     def withdraw(self, call: Call) -> Call | None:
-        """Withdraws an answered call that was kept withdrawable (``is_kept``), such as a wait for a lock,
-        because its caller was cancelled before it saw the answer. What the call was granted is released.
-        Returns the command that does this, if one is needed."""
+        """Gives back what ``call`` was granted, such as a lock, because its caller was cancelled after the
+        answer had arrived but before seeing it. Returns the command that releases the grant, or None if there
+        is nothing to release."""
         group = self.groups.get(GroupId(call.group))
         if call.withdrawal is not None or group is None:
             return call.withdrawal
@@ -296,12 +306,14 @@ class SessionCore:
 
     @property
     def has_level_of_holds(self) -> bool:
-        """Whether the cluster is known to have at least feature level 8 (``LEVEL_OF_HOLDS``)."""
+        """Whether the cluster is known to have at least feature level 8 (``LEVEL_OF_HOLDS``), at which a
+        client reliably keeps its grants when their slots move."""
         return self._context.has_level_of_holds
 
     @property
     def level(self) -> int:
-        """The feature level that the cluster is known to have; 0 below level 8."""
+        """The highest feature level that a node has reported for the cluster. It is 0 until a node reports
+        level 8 or higher."""
         return self._context.level
 
     def ask_level(self, now_ms: int) -> None:
@@ -312,27 +324,30 @@ class SessionCore:
                 return
 
     def lease(self, group: int) -> LeaseClock | None:
-        """The lease of the client's own registration with a group."""
+        """Returns the lease of the client's latest registration with ``group``; None if it has never
+        registered there."""
         group_session = self.groups.get(GroupId(group))
         return None if group_session is None else group_session.own.lease
 
     def slot_lease(self, slot: int) -> SlotLease | None:
-        """The lease that covers a slot. It stays the same object when the slot moves to another group. None
-        if this client has not used the slot."""
+        """Returns the lease on which the client's grants in ``slot`` depend. It stays the same object when
+        the slot moves to another group. None if this client has not used the slot."""
         shard_map = self._context.shard_map
         group = None if shard_map is None else self.groups.get(shard_map.group(slot))
         return None if group is None else group.slot_lease(slot)
 
     def is_granted(self, now_ms: int, call: Call) -> bool:
-        """Whether the lease still holds under which a deferred call was granted something."""
+        """Whether the client still has the grant, such as a lock, that ``call`` won: the lease under which it
+        was granted is still valid."""
         lease = self.slot_lease(call.slot)
         if lease is None or not lease.clock.is_alive(now_ms):
             return False
-        # The slot may have a new row by now, whose lease does not cover this grant.
+        # The client may have started afresh in the slot since, under a lease that does not cover this grant.
         return self.groups[GroupId(lease.clock.group)].pipeline(call.slot).incarnation == call.incarnation
 
     def position(self, ref: Reference) -> Position | None:
-        """The position that this client has seen of a primitive; None if ``ref`` is not resolved."""
+        """Returns a position with the highest revision that this client has seen for each partition of the
+        primitive; None if the name in ``ref`` has not been looked up yet."""
         return self._dispatcher.position(ref)
 
     def state(self, now_ms: int) -> str:
@@ -359,7 +374,8 @@ class SessionCore:
                 self._close(now_ms, link, error)
 
     def disconnected(self, now_ms: int, connection: int) -> None:
-        """A connection was lost, or could not be opened."""
+        """Reports that a connection was lost or could not be opened. Its unanswered requests and its watches
+        are routed anew."""
         link = self._routes.links.get(connection)
         if link is not None:
             self._connections.drop(now_ms, link)
@@ -508,8 +524,9 @@ class SessionCore:
             self._answered(now_ms, link, group, call, answer)
 
     def _refused(self, now_ms: int, link: NodeLink, group: GroupSession, first: Call, answer: Answer) -> None:
-        """Handles the refusal of a whole batch, which answers all its calls. A malformed record may be the
-        fault of one call: then sends the calls again one by one, so that the others succeed."""
+        """Handles one refusal that answers a whole batch of commands, of which ``first`` is the first. Each
+        command gets that answer, unless it says that the batch was malformed. A single command may be to
+        blame for that, so the commands are then resent one by one, and the valid ones succeed."""
         if answer.code == Code.BAD_REQUEST and not answer.revision:
             group.pipeline(first.slot).stop_batching()
             group.rewind()
@@ -553,13 +570,14 @@ class SessionCore:
     def _misrouted(
         self, now_ms: int, link: NodeLink, group: GroupSession, call: Call, answer: Answer
     ) -> None:
-        """Sends all unanswered calls of a group by a better route, because the node could not serve the
-        group, or does not know the outcome."""
+        """Handles an answer which says that the node could not serve ``call`` or does not know its outcome,
+        for example because it is not the leader. Updates the route to the group, and schedules the affected
+        calls to be sent again, usually after a backoff."""
         routes, code = self._routes, answer.code
         is_of_slot = call.kind <= CallKind.QUERY or call.kind == CallKind.JOIN
         if code == Code.WRONG_SLOT and is_of_slot and call.slot != GROUP_SLOT:
             if link.node_id != routes.leaders.get(group.group):
-                routes.avoid(now_ms, group.group, link)  # Its map may be older than the group.
+                routes.avoid(now_ms, group.group, link)  # This node's shard map may be out of date.
             group.slot_refused(now_ms, call)
             self._connections.ask_map(now_ms, link)
             return
@@ -616,8 +634,9 @@ class SessionCore:
         return Output(frames, close, dial, finished, lost, woken, connections.wake_ms)
 
     def send_early(self, now_ms: int) -> list[tuple[int, bytes]]:
-        """Returns frames with the queries that were started since the last poll, like ``Output.frames``.
-        They wait for the next poll if a command was started, too, or a timer is due."""
+        """Lets the driver send new queries without waiting for the next :meth:`poll`. Returns their frames as
+        pairs of a connection id and bytes. Returns an empty list if a full poll is needed: a command was
+        started since the last poll, a timer is due, or the client is closing."""
         if self._dispatcher.has_new_commands or self._closing or now_ms >= self._connections.wake_ms:
             return []
         self._dispatcher.route(now_ms, self._reads.send(now_ms))
@@ -643,7 +662,8 @@ class SessionCore:
             group.reset_timeouts(now_ms)
 
     def _flush(self, now_ms: int) -> None:
-        """Sends the calls of groups that have some, as far as connections have room."""
+        """Queues each group's waiting calls on its connection, up to the connection's limit of unanswered
+        bytes, and schedules the groups' timers."""
         connections = self._connections
         for group_id, group in list(self._dirty.items()):
             if self._send_group(now_ms, group):
@@ -653,7 +673,8 @@ class SessionCore:
                 connections.wake_by(group.blocked_until_ms)
 
     def _send_group(self, now_ms: int, group: GroupSession) -> bool:
-        """Sends a group's calls. Returns False if the connection has no room for all of them."""
+        """Chooses a connection for the group, and queues the group's waiting calls on it. Returns False if
+        the connection has reached its limit of unanswered bytes, so that some calls may be left."""
         if group.blocked_until_ms > now_ms or not group.has_work:
             return True
         link = self._routes.pick(now_ms, group.group, group.link)
@@ -701,7 +722,7 @@ class SessionCore:
         connection, of these requests and of the calls sent after them. A node cannot answer what it has not
         received."""
         if now_ms >= link.heard_ms + self.settings.probe_ms:
-            self._connections.bypass(now_ms, link)  # It should be up before keepalives need it.
+            self._connections.bypass(now_ms, link)  # Open a second connection before keepalives need it.
             self._connections.probe(now_ms, link)  # Its answer tells that the uploads have ended.
         delivered = 0 if self.delivered is None else self.delivered(link.connection)
         if delivered < link.delivered_bytes + _PROGRESS_BYTES:

@@ -16,7 +16,7 @@ connections within 5 s after a right was removed."""
 
 
 class FinalDenial(PermissionDenied):
-    """A refusal that no other token or certificate can change."""
+    """A denial of access that a new token or certificate would not cure, so the client does not retry."""
 
 
 DeniedLate: Final[type[QuorateError]] = type(
@@ -28,7 +28,8 @@ QuorateError, since compiled type checks for either base accept only compiled cl
 
 
 def unknown_outcome(reason: object, *, is_denial: bool) -> QuorateError:
-    """The error for a call that is refused now, although an earlier copy may have taken effect."""
+    """Returns the ``OutcomeUnknown`` error for a call whose retry was refused for ``reason``, although an
+    earlier attempt may have taken effect. With ``is_denial``, the error is also a ``PermissionDenied``."""
     text = f"{reason}; whether the call took effect is unknown"
     return DeniedLate(text) if is_denial else OutcomeUnknown(text)
 
@@ -47,7 +48,8 @@ class Denials:
         self._was_served = False
 
     def served(self) -> None:
-        """A node has accepted the client."""
+        """Records that a node has accepted the client's credentials, which ends the current period of
+        refusals."""
         self._was_served = True
         self._since_ms = None
 

@@ -166,10 +166,13 @@ class Dispatcher:
         return group
 
     def moved(self, now_ms: int, previous: ShardMap, present: ShardMap, moved: frozenset[int]) -> None:
-        """Reroutes the calls of slots that have moved to other groups. Any replica that serves a moved slot
-        has all the data that the client saw there before. So follower reads need only the highest revision
-        seen from the new group. The previous group's revisions are kept only for positions, until the new
-        group has answered."""
+        """Reroutes the calls of the slots in ``moved``, which have moved between the shard maps ``previous``
+        and ``present``.
+
+        Also remembers the highest revision seen from each slot's old group, so that the client's positions do
+        not go backwards before the new group has answered. Reads from followers do not need that revision:
+        any replica that serves a moved slot has all the data that the client saw there before.
+        """
         self.context.has_moved = self.context.has_moved or bool(moved)
         for slot in moved:
             before = self.groups.get(previous.group(slot))
@@ -185,8 +188,8 @@ class Dispatcher:
         self.route(now_ms, calls + self._reads.moved(moved))
 
     def position(self, ref: Reference) -> Position | None:
-        """The highest revisions that the client has seen of the primitive's partitions; None if ``ref`` is
-        not resolved."""
+        """The highest revisions that the client has seen of the primitive's partitions; None if the name in
+        ``ref`` has not been looked up yet."""
         shard_map, primitive = self.context.shard_map, ref.primitive
         if shard_map is None or primitive is None or ref.spread is None:
             return None
@@ -206,7 +209,9 @@ class Dispatcher:
         return max(seen, inherited[0])
 
     def settle(self, now_ms: int) -> None:
-        """Collects calls that have an outcome, and starts those that waited for the catalog's answer."""
+        """Processes the calls that have got an outcome. A finished name lookup lets the calls that waited for
+        it be routed. A call whose primitive was deleted looks its name up again. All other calls are queued
+        to be reported to their callers."""
         context = self.context
         if self.resolver.held and not context.finished:
             self.route(now_ms, self.resolver.release_held())
@@ -226,7 +231,8 @@ class Dispatcher:
                 self.route(now_ms, self.resolver.release_held())
 
     def _commands(self) -> list[Call]:
-        """The commands that were routed, and are not finished."""
+        """Returns the client's unfinished commands in all groups, sent or not. Commands that still wait for a
+        name lookup are not included."""
         commands: list[Call] = []
         for group in self.groups.values():
             for slot in group.slots():

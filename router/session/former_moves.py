@@ -48,8 +48,9 @@ _LAPSED: Final = RegistrationState.LAPSED
 
 
 class ProbingRegistration(Registration):
-    """A registration that reuses a session number in a slot only after checking that the old deduplication
-    table of that number has expired."""
+    """A registration that guards against reusing a session number in a slot, as can happen below feature
+    level 8 when slots move. It first checks that the slot's old deduplication table for that number has
+    expired, since the group would otherwise mistake new commands for retries."""
 
     __slots__ = ()
 
@@ -59,7 +60,8 @@ class ProbingRegistration(Registration):
 
     def probe(self) -> None:
         """Sends a no-op ahead of the first command in each slot where the client has used this session number
-        before. Its answer shows whether the old deduplication table has expired."""
+        before. Its answer shows whether the old deduplication table has expired. If the table still exists,
+        the group would mistake new commands for retries."""
         context, used = self._context, self._context.used_numbers
         if not used or context.has_level_of_holds or self.state is not _READY:
             return
@@ -177,12 +179,13 @@ class MovedRegistration(ProbingRegistration):
         self.rewind_pipeline(pipeline)
 
     def is_wanted(self, now_ms: int) -> bool:
-        """Whether to keep renewing the lease of this moved slot, although the client is not using the slot.
+        """Whether to keep renewing the client's lease in this moved slot, although the slot is idle.
 
-        If the client abandoned its deduplication table, the slot might return to its previous group before
-        the table has expired. The client would then have to give up its session number there, and lose what
-        it holds in that group. The same goes for the registrations in ``barred_in``, which share this session
-        number: their groups refuse them in this slot even after the table has expired.
+        The lease is kept for a while after the move, and then for as long as letting it expire could cost the
+        client its grants in a group where it is registered under the same session number. If the slot came to
+        that group with an abandoned deduplication table of that number, the client would have to register
+        anew to use the slot. That concerns the slot's previous group until the table has expired, and the
+        groups of the registrations in ``barred_in`` even afterwards.
         """
         if now_ms < self._wanted_until_ms:
             return True
@@ -211,13 +214,18 @@ class MovedRegistration(ProbingRegistration):
 
     @property
     def _may_be_unknown(self) -> bool:
-        """Whether it is possible that the group has never known this registration."""
+        """Whether the slot may have moved before the client had any state in it, so that its new group has
+        never heard of this registration."""
         return not (self.is_shared or self._is_confirmed or self.lease is None or self.lease.is_in_use)
 
     def reported_gone(self, now_ms: int) -> None:
-        """Handles a keepalive reply which says that the registration does not exist. If the group may never
-        have known it and its first commands are unanswered, waits for their answers instead of ending it. The
-        slot may move back before these answers arrive."""
+        """Handles a keepalive reply in which a moved slot's new group says that it does not know this
+        registration. That usually ends the registration.
+
+        But the slot may have moved before the client's first commands in it were applied. While those
+        commands are unanswered, the registration is kept, since their answers tell whether they are safe to
+        resend. The slot may move back before these answers arrive.
+        """
         self.check_lease(now_ms)
         pipeline = self.pipelines.get(self.slot)
         if not (self._may_be_unknown and pipeline is not None and pipeline.is_busy and not pipeline.has_row):
@@ -264,13 +272,15 @@ class FormerMoves:
 
     @property
     def needs_own(self) -> bool:
-        """Whether a moved slot has unfinished commands or grants that the group may attribute to the client's
-        direct registration with it, because both have the same session number."""
+        """Whether the client must stay registered with this group for the sake of a slot that moved here.
+        That is so if the slot has unfinished commands or grants under a session number from its old group
+        that happens to equal the client's number in this group. The group may then treat both registrations
+        as one."""
         return any(moved.is_shared and moved.is_in_use for moved in self.moved_in.values())
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the pending requests of the slots that moved into this group to ``outgoing``. Returns whether
-        there was room for all."""
+        """Adds the pending requests of the slots that moved into this group to ``outgoing``. Returns False if
+        it stopped because that connection has reached its limit of unanswered bytes."""
         for moved in self.moved_in.values():
             if not moved.has_work:
                 continue
@@ -280,8 +290,9 @@ class FormerMoves:
         return True
 
     def take_over(self, now_ms: int, slot: int, previous: FormerMoves) -> list[Call]:
-        """Takes over a slot that moved here from ``previous``, which may be this group. If the slot's
-        sequence numbers cannot continue here, returns the commands that must be routed and numbered anew."""
+        """Takes over the client's commands and lease for a slot that moved here from the group of
+        ``previous``. That is this group itself if the slot left and came back. Returns the commands that must
+        be routed and numbered anew, or an empty list if they keep their sequence numbers."""
         own, arrived = self.own, previous.moved_in.pop(slot, None)
         if arrived is None and previous.own.state is not _READY and previous.own.state is not _LAPSED:
             return previous.own.remove(slot)  # No command has a sequence, so no row has to be found.
@@ -293,12 +304,13 @@ class FormerMoves:
             moved.barred_in.append(own)
             moved.is_shared = slot in moved.pipelines and not moved.pipelines[slot].has_row
         if moved.is_shared and own.state in (RegistrationState.REGISTERING, RegistrationState.LEAVING):
-            self.end_shared()  # The request that ends the number is under way.
+            self.end_shared()  # A request that ends this session number is under way.
         return []
 
     def end_shared(self) -> None:
-        """Abandons the moved registrations that the group may treat as the client's own registration
-        (``is_shared``). Call it when the client's own registration ends."""
+        """Abandons the registrations that came to this group with moved slots and have the same session
+        number as the client's direct registration here, if the group may treat them as that registration.
+        Call it when the direct registration ends, since they may end with it."""
         for moved in self.moved_in.values():
             if moved.is_shared and moved.state is _READY:
                 moved.give_up_session_number()

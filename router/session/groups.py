@@ -68,7 +68,8 @@ class GroupSession(Pace):
         """The connection that the group was last reached by."""
         self._former_moves: Final = FormerMoves(group, context, self)
         self.own: Final[Registration] = self._former_moves.own
-        """The registration that the client made itself."""
+        """The registration that the client made with this group, as opposed to those that came with moved
+        slots."""
         self.joins: Final = Joins(group, context, self, self.own)
         self.moved_in: Final = self._former_moves.moved_in
         """Below level 8: the registrations that came with slots, by slot."""
@@ -95,27 +96,29 @@ class GroupSession(Pace):
     # --- Revisions ----------------------------------------------------------------------------------
 
     def seen_in(self, slot: int) -> int:
-        """Returns the highest revision that the client has seen of this group and may use in a position for
-        ``slot``.
+        """Returns the highest revision of this group that the client has seen and can safely put into a
+        position for ``slot``.
 
-        The slot may have moved without the client's knowledge. Its new group then continues at least
-        ``REVISION_GAP`` above this group's revision at the move, but this group may have jumped even further
-        since. So until the next shard map, a revision that may stem from such a jump (above ``seen_of_all``)
+        The slot may have moved without the client's knowledge, and a position above its new group's revision
+        would skip events. The new group continues at least ``REVISION_GAP`` above this group's revision at
+        the move, so smaller advances of this group are safe. Until the next shard map, a larger advance
         counts only if it came with an answer or event of the slot itself.
         """
         return max(min(self.seen, self.seen_of_all), self._beyond.get(slot, 0))
 
     def saw_beyond(self, slot: int, revision: int) -> None:
-        """Records a revision from an answer or event of ``slot`` that is too high to use in positions of the
-        group's other slots, which may have moved away. See :meth:`seen_in`."""
+        """Records a revision from an answer or event of ``slot`` that is far above what the client had seen
+        of this group at its last shard map. Only positions for that slot may use it. Other slots may have
+        moved meanwhile to groups with lower revisions, where such a position would skip events. See
+        :meth:`seen_in`."""
         if self.seen_of_all:
             self._beyond[slot] = max(revision, self._beyond.get(slot, 0))
         else:
             self.seen_of_all = revision + REVISION_GAP - 1
 
     def map_came(self) -> None:
-        """Records that the client's shard map is up to date, so that the revisions seen so far count for all
-        slots of the group."""
+        """Records that the client's shard map is up to date. No slot has then left this group unnoticed, so a
+        position for any of its slots may use the highest revision seen from the group."""
         if self.seen:
             self.seen_of_all = self.seen + REVISION_GAP - 1
             self._beyond.clear()
@@ -123,8 +126,9 @@ class GroupSession(Pace):
     # --- Calls --------------------------------------------------------------------------------------
 
     def commands_of(self, slot: int) -> SlotCommands:
-        """Returns the object that manages a slot's commands: a registration, or ``joins`` while the slot has
-        moved here and is not yet attached to the client's registration."""
+        """Returns the object that queues the client's commands for ``slot``. That is usually a registration.
+        For a slot that has just moved here it is ``joins``, where commands wait until the group has attached
+        the client's deduplication table and grants in the slot to its registration."""
         if self.joins.pipelines and slot in self.joins.pipelines:
             return self.joins
         return self.moved_in[slot] if self.moved_in and slot in self.moved_in else self.own
@@ -163,8 +167,9 @@ class GroupSession(Pace):
         return self.commands_of(call.slot).withdraw(call)
 
     def collect(self, call: Call) -> None:
-        """Records that the caller has received the answer of a call that was kept withdrawable until then
-        (``is_kept``). The client may now acknowledge that answer, so that the group drops it."""
+        """Records that the caller has received the answer of a call that may grant something, such as a lock.
+        The group kept that answer so that the grant could be given back if the caller was cancelled. The
+        client may now tell the group to drop it."""
         call.is_kept = False
         if call.answered and self.expects(call):
             self.pipeline(call.slot).settle(call)
@@ -175,13 +180,14 @@ class GroupSession(Pace):
         return self.commands_of(call.slot).expects(call)
 
     def slot_lease(self, slot: int) -> SlotLease | None:
-        """The lease that covers a slot; None before the first registration."""
+        """Returns the lease on which the client's grants in ``slot`` depend; None before its first
+        registration with the group."""
         return self.commands_of(slot).slot_lease(slot)
 
     @property
     def has_work(self) -> bool:
-        """Whether there may be something to send. A registration without a connection needs one for
-        keepalives."""
+        """Whether the client may have requests to send to this group. It is also true if the client is
+        registered but has no connection chosen for the group, since keepalives need a connection."""
         state = self.own.state
         if self.own.active or len(self.queries) or self.joins.active:
             return True
@@ -191,15 +197,16 @@ class GroupSession(Pace):
 
     @property
     def is_in_use(self) -> bool:
-        """Whether calls are under way or something is held that may depend on the client's own
-        registration."""
+        """Whether the client has unfinished calls or grants in this group, so that it must not end its
+        registration there as idle."""
         if len(self.queries) or self.queries.is_waiting or self.own.is_in_use:
             return True
         return self.joins.is_in_use or self._former_moves.needs_own
 
     @property
     def holds_anything(self) -> bool:
-        """Whether commands are under way or something is held, under any registration."""
+        """Whether the client has grants or unanswered commands in any of this group's slots, including slots
+        that have moved here."""
         return self.joins.is_in_use or any(registration.is_busy for registration in self.registrations())
 
     @property
@@ -216,7 +223,8 @@ class GroupSession(Pace):
     # --- Sending ------------------------------------------------------------------------------------
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the requests that may be sent now. Returns whether there was room for all."""
+        """Adds all requests for this group that are ready to ``outgoing``, a connection's send buffer.
+        Returns False if it stopped because the connection has reached its limit of unanswered bytes."""
         joins = self.joins
         if self.moved_in:
             self._former_moves.join_moved(now_ms)
@@ -242,7 +250,8 @@ class GroupSession(Pace):
         self._context.finish(call, answer, error)
 
     def rewind(self) -> None:
-        """Sends all unanswered requests again, because their connection is of no use any more."""
+        """Queues all unanswered requests to this group to be sent again, as after a lost connection or a
+        change of leader."""
         self.queries.ask_again()
         self.joins.rewind()
         for registration in self.registrations():
@@ -252,7 +261,8 @@ class GroupSession(Pace):
     # --- Answers ------------------------------------------------------------------------------------
 
     def answered(self, now_ms: int, call: Call, answer: Answer) -> None:
-        """Handles an answer that the group itself gave."""
+        """Handles the group's answer to a call. Answers that only redirect the call or ask for a retry
+        elsewhere do not come here."""
         self.used_ms = now_ms
         if self.waiting_since_ms is not None:
             self.waiting_since_ms = now_ms
@@ -297,8 +307,9 @@ class GroupSession(Pace):
         return bool(link.uploads) or link.is_downloading or self._large_weight(link) >= _BULK_BYTES
 
     def _large_weight(self, link: NodeLink) -> int:
-        """Returns the total size of the group's large, non-deferred calls that are unanswered on ``link``.
-        Each resend doubles a call's share; see ``routes.weight``."""
+        """Returns the total size in bytes of the group's large calls that are unanswered on ``link``, leaving
+        out calls that may wait for a grant. A call's size is doubled for each resend, so that the timeout
+        computed from this sum backs off; see ``routes.weight``."""
         if link.inflight_bytes < _BULK_BYTES:
             return 0
         own = [call for call in link.requests.values() if call.group == self.group and not call.deferred]
@@ -318,7 +329,8 @@ class GroupSession(Pace):
         return stalled_ms + self._large_weight(link) // _SHARED_BYTES_A_MS
 
     def deadline_ms(self, now_ms: int) -> int:
-        """The latest time at which to check the group again."""
+        """Returns the time of the client's next timer for this group: a keepalive, a lease's expiry, an
+        overdue answer or a retry."""
         deadline_ms = now_ms + 60_000
         waiting_since_ms = self.waiting_since_ms
         if waiting_since_ms is not None:
@@ -335,8 +347,9 @@ class GroupSession(Pace):
         return deadline_ms if deadline_ms > now_ms else now_ms + 1
 
     def check_leases(self, now_ms: int) -> None:
-        """Ends the registrations and the moved slots' pending attachments (joins) whose leases have expired,
-        and drops the state of moved slots that is no longer needed."""
+        """Gives up the client's registrations in this group whose leases have expired, and its grants in
+        newly arrived slots whose leases from their old groups have expired. Also drops the bookkeeping for
+        moved slots that is no longer needed."""
         for registration in self.registrations():
             registration.check_lease(now_ms)
         self.joins.check(now_ms)
@@ -344,7 +357,8 @@ class GroupSession(Pace):
             self._former_moves.join_moved(now_ms)
 
     def hasten_keepalives(self, now_ms: int) -> None:
-        """Renews the leases at once, because another node serves the group."""
+        """Makes the group's keepalives due at once, because the client now reaches the group through another
+        connection."""
         for registration in self.registrations():
             registration.keepalive_ms = min(registration.keepalive_ms, now_ms)
 
@@ -406,14 +420,15 @@ class GroupSession(Pace):
         return moved_queries
 
     def slots(self) -> Iterator[int]:
-        """The slots that have commands or leases here."""
+        """Yields the slots of this group for which the client has a command queue or a lease."""
         yield from self.own.pipelines
         yield from self.joins.pipelines
         yield from self.moved_in
 
     def take_over(self, now_ms: int, slot: int, source: GroupSession) -> list[Call]:
-        """Takes over a slot that moved here from ``source``, which may be this group. If the slot's sequence
-        numbers cannot continue here, returns the commands that must be routed and numbered anew."""
+        """Takes over the client's commands and grants for a slot that moved here from ``source``. That is
+        this group itself if the slot left and came back. Returns the commands that must be routed and
+        numbered anew, or an empty list if they keep their sequence numbers."""
         if not self._context.has_level_of_holds:
             return self._former_moves.take_over(now_ms, slot, source._former_moves)
         pipeline, lease = source.commands_of(slot).hand_over(slot)
@@ -424,8 +439,9 @@ class GroupSession(Pace):
         return []
 
     def forget_sessions(self, now_ms: int) -> None:
-        """The cluster has ended the session everywhere. Commands that were sent fail, and the others go on
-        under a new registration."""
+        """Drops the client's registrations in this group, because the cluster was restored or recovered,
+        which ends all sessions. Commands that were already sent fail. Unsent commands go on under a new
+        registration."""
         for registration in self.registrations():
             registration.forget()
         self._lose_joins()
@@ -447,7 +463,8 @@ class GroupSession(Pace):
         self.own.leave()
 
     def close(self) -> bool:
-        """Ends the session here, because the client closes. Returns whether that is done."""
+        """Begins to end the session in this group, because the client closes. Returns True once the group has
+        answered, or if there was nothing to end; call it again until then."""
         is_done = self.joins.leave()
         for registration in self.registrations():
             registration.leave()

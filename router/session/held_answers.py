@@ -42,7 +42,8 @@ class Held(NamedTuple):
 
 
 class StreamOwner(Protocol):
-    """The session's watches, as this module uses them."""
+    """The operations on a session's watches that :class:`HeldAnswers` needs, to find the watch streams that
+    lag, and to move or end them."""
 
     @property
     def streams(self) -> StreamsByGroup:
@@ -156,9 +157,12 @@ class HeldAnswers:
                 self._owner.ask(now_ms, stream, link)
 
     def _link_ahead(self, stream: WatchStream, first: Held, waited_ms: int) -> NodeLink | None:
-        """Returns a connection to which a lagging stream should move, or None. The first choice is the
-        leader's node, which has applied the answer's revision. The second is the node that answered, which
-        may only have forwarded the call."""
+        """Returns a connection to which a lagging watch stream should move, or None. The answer ``first`` has
+        waited ``waited_ms`` for the stream's events.
+
+        The first choice is the leader's node, which has applied the answer's revision. After ``LAG_MS``, the
+        second choice is the node that answered, which may only have forwarded the call.
+        """
         routes = self._connections.routes
         leader = routes.leaders.get(GroupId(first.call.group))
         link = None if leader is None else routes.nodes.get(leader)

@@ -46,8 +46,8 @@ from quorate.router.session.slot_commands import Pace, SlotCommands
 
 
 class _Join:
-    """The progress of attaching the client's state in one moved slot to its registration with the new
-    group."""
+    """The state of one JOIN: the request that asks a moved slot's new group to attach the client's
+    deduplication table and grants in that slot to the client's registration with that group."""
 
     __slots__ = ("clock", "number", "request")
 
@@ -63,8 +63,12 @@ class _Join:
 
 
 class Joins(SlotCommands):
-    """The moved slots whose commands wait until a JOIN has attached them to the registration ``own``. The
-    slots in ``active`` have a request to send."""
+    """Holds back the client's commands for slots that have moved to this group. For each slot in use it sends
+    a JOIN request, which attaches the client's deduplication table and grants in the slot to ``own``, the
+    client's registration with the group. That registration then takes the commands over.
+
+    The slots in ``active`` have a request to send.
+    """
 
     __slots__ = ("_is_closing", "_joins", "_own", "check_ms")
 
@@ -86,7 +90,8 @@ class Joins(SlotCommands):
 
     @property
     def is_in_use(self) -> bool:
-        """Whether any slot has commands under way, or something is held in it."""
+        """Whether the client has unfinished requests or grants in any slot that has moved to this group and
+        is not yet covered by its registration here."""
         return any(self._is_used(slot) for slot in self._joins)
 
     @property
@@ -96,7 +101,8 @@ class Joins(SlotCommands):
         )
 
     def lease_state(self, now_ms: int) -> str:
-        """``suspended`` if something is held whose lease was confirmed long ago, else ``connected``."""
+        """Returns ``suspended`` if the client holds a grant in a slot that has just moved here, and the
+        confirmation of that slot's lease is overdue. Otherwise returns ``connected``."""
         for join in self._joins.values():
             if join.clock is not None and join.clock.is_in_use and join.clock.suspends_ms() <= now_ms:
                 return LeaseState.SUSPENDED
@@ -118,7 +124,8 @@ class Joins(SlotCommands):
 
     def _begin(self, pipeline: Pipeline, number: int = 0) -> None:
         """Queues a JOIN request that makes the group start an empty deduplication table for the client in a
-        moved slot. Gives ``pipeline``, the slot's command queue, a new id (incarnation) for that table."""
+        moved slot. Gives ``pipeline``, the slot's command queue, a new id (incarnation) for that table.
+        ``number`` is the session number under which an earlier JOIN for the slot was sent, or 0."""
         pipeline.incarnation = self._context.next_incarnation()
         self._put(pipeline, None, number)
 
@@ -137,14 +144,14 @@ class Joins(SlotCommands):
 
     def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
         join = self._joins[slot]
-        # The slot moves on before it has joined. Its lease keeps the deadline that it came with.
+        # The slot moves again before a JOIN was answered. Its lease keeps the deadline that it came with.
         if join.clock is not None and not self._is_orphan(join):
             return self._pop(slot), join.clock
         return self._drop(slot), None
 
     def _drop(self, slot: int) -> Pipeline:
-        """Gives up the client's holds and unanswered commands in a slot. Returns a new pipeline with the
-        calls that need new sequence numbers."""
+        """Gives up the client's grants in a moved slot, and fails the commands that were sent there and not
+        answered. Returns a new command queue with the remaining commands, which need new sequence numbers."""
         clock, pipeline = self._joins[slot].clock, self._pop(slot)
         if clock is not None:
             clock.lose()
@@ -153,9 +160,12 @@ class Joins(SlotCommands):
         return self._end_pipeline(pipeline)
 
     def _lose(self, slot: int) -> None:
-        """Gives up the client's state in a slot. If a JOIN may already have attached that state to the live
-        registration, queues another JOIN that replaces it. Otherwise the client's keepalives would keep the
-        abandoned holds alive forever."""
+        """Gives up the client's grants and unanswered commands in a moved slot.
+
+        The client may already have asked the new group to attach these grants to its current registration,
+        whose keepalives would then keep them alive forever. In that case, or if unsent commands wait, this
+        queues a request (JOIN) that discards the old grants and starts an empty deduplication table.
+        """
         number = self._joins[slot].number
         pipeline = self._drop(slot)
         if self._own.uses(number):
@@ -164,13 +174,15 @@ class Joins(SlotCommands):
             self._begin(pipeline)
 
     def lose_all(self) -> list[Call]:
-        """Gives up the client's state in all moved slots that are not yet attached to its registration,
-        because the session ends. Returns the calls that need new sequence numbers."""
+        """Gives up the client's grants and unanswered commands in all slots that have moved to this group and
+        are not yet covered by its registration here, because the session ends. Returns the remaining
+        commands, to be sent under the next registration."""
         return [call for slot in list(self._joins) for call in self._drop(slot).waiting.drain()]
 
     def leave(self) -> bool:
-        """Releases what the client holds in the moved slots that are not yet attached to its registration,
-        because the client closes. Returns whether that is done."""
+        """Asks the group to release the client's grants in the slots that have moved here and are not yet
+        covered by its registration, because the client closes. Ending the registration would not release
+        them. Returns True once all these requests are answered."""
         self._is_closing = True
         for slot, join in list(self._joins.items()):
             if join.request is not None and join.request.kind == CallKind.END_SESSION:
@@ -190,17 +202,22 @@ class Joins(SlotCommands):
     # --- Time ---------------------------------------------------------------------------------------
 
     def _is_orphan(self, join: _Join) -> bool:
-        """Whether the client may have lost what it holds in a moved slot, because it asked the new group to
-        tie that to a registration which has since ended."""
+        """Whether the client's grants in a moved slot must count as lost, because they may have ended with a
+        registration. That is so if the client has asked the slot's new group to attach them to its
+        registration there (the request ``join``), and that registration has since ended."""
         return join.number != 0 and not self._own.uses(join.number)
 
     def _is_lost(self, now_ms: int, join: _Join) -> bool:
         return self._is_orphan(join) or (join.clock is not None and not join.clock.is_alive(now_ms))
 
     def check(self, now_ms: int) -> None:
-        """Gives up the slots whose leases have expired. Also queues a JOIN, which attaches a moved slot to
-        the client's registration, for each slot in which a caller has only now begun to hold something that
-        was granted before the move."""
+        """Checks the slots that have moved to this group and are not yet covered by the client's registration
+        here. If a slot's lease from its old group has expired, the client gives up its grants there.
+
+        A slot may also have seemed idle at the move, because a caller had not yet received a lock or other
+        grant that it had won. For such a slot, this queues the request (JOIN) that attaches the grant to the
+        registration.
+        """
         if now_ms < self.check_ms:
             return
         self.check_ms = now_ms + max(MOVING_MS, self._context.settings.keepalive_urgent_ms)
@@ -217,7 +234,8 @@ class Joins(SlotCommands):
     # --- Requests and answers -----------------------------------------------------------------------
 
     def rewind(self) -> None:
-        """Sends all unanswered requests again, because their connection is of no use any more."""
+        """Queues the unanswered requests about moved slots to be sent again, as after a lost connection or a
+        change of leader."""
         for pipeline in self.pipelines.values():
             self.rewind_pipeline(pipeline)
 
@@ -230,14 +248,15 @@ class Joins(SlotCommands):
 
     @property
     def needs_registration(self) -> bool:
-        """Whether the client needs a registration with the group, because a request to attach a moved slot to
-        it (JOIN) waits to be sent."""
+        """Whether the client must register with this group for the sake of a slot that has moved here. The
+        slot's commands and grants can continue only under a registration with the new group."""
         return bool(self.active) and not self._is_closing
 
     def take_unjoined(self) -> None:
-        """Takes from the client's registration the new command queues of slots that have moved since the
-        client first used them. Queues a JOIN request for each, which resets the client's state in the slot
-        before the first command."""
+        """Holds back the commands of each slot in which the client is about to number commands from 1 again,
+        if the slot has moved since the client first used it. Queues a request (JOIN) for an empty
+        deduplication table there first. An old table would make the group mistake the new commands for
+        retries."""
         own = self._own
         for slot, pipeline in list(own.active.items()):
             if not pipeline.incarnation and own.is_ready and self._context.must_join(slot):
@@ -245,7 +264,9 @@ class Joins(SlotCommands):
                 self._begin(own.pipelines.pop(slot))
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the requests that may be sent now. Returns whether there was room for all."""
+        """Adds to ``outgoing``, a connection's send buffer, the requests that attach moved slots to the
+        client's registration, or that release their grants when the client closes. Returns False if it
+        stopped because the connection has reached its limit of unanswered bytes."""
         own = self._own
         for slot in list(self.active):
             join = self._joins[slot]
@@ -262,7 +283,8 @@ class Joins(SlotCommands):
                 # until the answer comes, so the registration's lease must last at least as long.
                 if join.clock is not None and join.clock.confirmed_ms > own.lease.confirmed_ms:
                     continue
-                join.number = own.number  # From now on it may have the row, even if no answer comes.
+                # From now on this registration may own the deduplication table, even if no answer comes.
+                join.number = own.number
                 call = join.request = self._join_request(self.pipelines[slot])
             del self.active[slot]
             if call.link is None:
@@ -291,7 +313,8 @@ class Joins(SlotCommands):
         own.check_lease(now_ms)
         if answer.code == Code.SESSION_LOST and not self._is_orphan(self._joins[slot]):
             own.reported_gone(now_ms)
-        # CONDITION: the incarnation is over. An OK that comes too late may stand for an empty row.
+        # CONDITION means that this deduplication table has ended. An OK after the lease's end may mean that
+        # the table had expired, and that the group has started an empty one.
         if answer.code == Code.CONDITION or self._is_lost(now_ms, self._joins[slot]):
             self._lose(slot)
         elif answer.code == Code.OK:

@@ -46,9 +46,12 @@ class Keepalives:
     def due(
         self, now_ms: int, groups: Mapping[GroupId, GroupSession], map_version: int, connections: Connections
     ) -> Iterator[tuple[NodeLink, bytes, bool]]:
-        """Yields frames to send now, each with its connection and whether an earlier keepalive there is
-        overdue. Includes leases that are due soon. Keepalives of groups with large calls also go through
-        another node, which forwards them."""
+        """Yields the keepalives to send now, each as (connection, frame, whether the confirmation of a lease
+        on that connection is overdue).
+
+        If any lease is due for renewal, the leases that are due soon are renewed with it. A keepalive that
+        would queue up after large calls is also sent through another node, which forwards it.
+        """
         settings = self._settings
         soon_ms = now_ms + settings.keepalive_ms // 4
         alive = [
@@ -108,9 +111,10 @@ class Keepalives:
         *,
         follows: bool = False,
     ) -> bool:
-        """Handles a KEEPALIVE_REPLY: confirms leases and ends registrations that are gone. Adds the groups
-        that changed to ``dirty``. Returns False if a lease is not confirmed because the client's shard map is
-        out of date. ``follows`` says whether the node supports the protocol feature ``moves``."""
+        """Handles a node's reply to a keepalive, decoded as ``items``: confirms leases and ends registrations
+        that are gone. Adds the groups that changed to ``dirty``. Returns False if a lease is not confirmed
+        because the client's shard map is out of date. ``follows`` says whether the node knows that slots can
+        move between groups (the protocol feature ``moves``)."""
         try:
             number, confirmed, ended, *rest = items
             moving = rest[0] if rest else []
@@ -151,8 +155,10 @@ class Keepalives:
     def confirm_awaiting(
         self, now_ms: int, groups: Mapping[GroupId, GroupSession], shard_map: ShardMap
     ) -> None:
-        """Extends the leases whose confirmations were waiting for this shard map. Call it after the moved
-        slots have been taken out of their old registrations."""
+        """Applies the lease confirmations that arrived while slots were leaving their group. Such a
+        confirmation is valid only for the slots that stay, so it was set aside until ``shard_map`` shows that
+        the others have left. Call this after the moved slots have been taken out of their old
+        registrations."""
         for named, sent_ms in list(self._awaiting.items()):
             registration = _named(groups, GroupId(named[0]), named[1], [])
             if registration is not None and registration.lease is not None:
@@ -167,7 +173,9 @@ class Keepalives:
 def _named(
     groups: Mapping[GroupId, GroupSession], group_id: GroupId, number: int, slot: list[int]
 ) -> Registration | None:
-    """Returns the registration that an item of a keepalive reply names; None if the client has it no more."""
+    """Returns the registration to which an item of a keepalive reply refers by its group and its session
+    number ``number``; None if the client no longer has it. ``slot`` is the rest of the item. For a
+    registration that came to the group with a moved slot, it begins with that slot."""
     group = groups.get(group_id)
     if group is None:
         return None

@@ -39,7 +39,8 @@ from quorate.router.session.settings import SessionSettings
 
 
 class LeaseClock:
-    """The lease of one registration. Times are those of the session core."""
+    """The client's own record of how long its lease with one group is valid. Times are in milliseconds of the
+    clock that the driver passes to the session."""
 
     __slots__ = (
         "_lease_ms",
@@ -109,13 +110,15 @@ class LeaseClock:
             self.confirmed_ms = sent_ms
 
     def state(self, now_ms: int) -> str:
-        """Returns one of ``LeaseState``."""
+        """Returns ``lost`` if the lease has ended, ``suspended`` if it is still valid but its confirmation is
+        overdue, and otherwise ``connected``."""
         if not self.is_alive(now_ms):
             return LeaseState.LOST
         return LeaseState.SUSPENDED if now_ms >= self.suspends_ms() else LeaseState.CONNECTED
 
     def suspends_ms(self) -> int:
-        """When the lease becomes suspended unless the group confirms it before."""
+        """Returns the time from which the lease counts as suspended (still valid, but overdue for
+        confirmation), unless the group confirms it before."""
         return self.confirmed_ms + self._suspended_after_ms + 1
 
     def remaining_ms(self, now_ms: int) -> int:
@@ -153,8 +156,8 @@ class SlotLease:
         self.clock.watchers.discard(watcher)
 
     def follow(self, clock: LeaseClock) -> None:
-        """Transfers the slot's count of grants and its lease watchers to ``clock``, its new lease after a
-        move."""
+        """Switches the slot to ``clock``, its lease in the group to which it has moved. The slot's grants,
+        and the watchers that wait to be told of the lease's loss, now depend on that lease."""
         previous, self.clock = self.clock, clock
         previous.hold_count -= self._hold_count
         clock.hold_count += self._hold_count

@@ -43,7 +43,8 @@ _NOT_HELD: Final = _RESOLVED._replace(code=Code.CONDITION)
 
 
 class NameEntry:
-    """A name, and the calls that wait for its resolution."""
+    """The client's cache entry for one primitive's name: the result of its lookup in the catalog, and the
+    calls that wait for that lookup."""
 
     __slots__ = (
         "absent_up_to",
@@ -94,7 +95,8 @@ class NameEntry:
 
 
 class NameResolver:
-    """Resolves names and returns the calls that are ready to be sent to a group."""
+    """Looks up and caches the ids of primitives by their names, and holds calls back until their primitive
+    and slot are known. Its methods return the calls that are ready to be sent to a group."""
 
     __slots__ = ("_context", "_entries", "_order", "_unplaced", "found", "held")
 
@@ -154,13 +156,15 @@ class NameResolver:
         return [call]
 
     def forget_name(self, key: tuple[str, str]) -> None:
-        """Looks the name up again at its next use."""
+        """Drops the cached lookup of ``key``, a (namespace, name) pair, so that its next use asks the catalog
+        again."""
         entry = self._entries.get(key)
         if entry is not None:
             entry.found = None
 
     def map_arrived(self) -> list[Call]:
-        """Returns the calls that waited for the shard map and are ready now."""
+        """Resumes the calls that were started before the client had a shard map. Returns the calls that can
+        now be routed to groups, including the name lookups that the others need."""
         if self._context.shard_map is None:
             return []
         return [ready for call in self._unplaced.drain() for ready in self.submit(call)]
@@ -182,7 +186,8 @@ class NameResolver:
     # --- The catalog's answers ----------------------------------------------------------------------
 
     def answered(self, call: Call) -> list[Call]:
-        """Handles the outcome of a call to the catalog. Returns the calls that are ready now."""
+        """Handles the outcome of ``call``, which looked up or created a name in the catalog. Returns the
+        calls that waited for that name and can now be routed, and any further request to the catalog."""
         entry: NameEntry = call.entry
         entry.request = None
         answer, error = call.answer, call.error
@@ -218,7 +223,8 @@ class NameResolver:
             self._context.finish(call, question.answer, error)
 
     def resolve_again(self, call: Call) -> list[Call]:
-        """Looks a call's name up again, because its primitive was gone and the call took no effect."""
+        """Looks a call's name up again, because its primitive was gone and the call took no effect. Returns
+        the calls to route now, such as the new lookup."""
         ref, answer, shard_map = call.ref, call.answer, self._context.shard_map
         if call.carry_on:  # A release must not create the name.
             call.create = False
@@ -238,8 +244,10 @@ class NameResolver:
         return self.submit(call)
 
     def hold(self, ref: Reference, gone: PrimitiveId, commands: Callable[[], list[Call]]) -> None:
-        """Keeps the order of a name's commands after its primitive was deleted: none goes to the next
-        primitive while one of ``commands`` is still on its way to the deleted one."""
+        """Holds back new calls on the name in ``ref``, whose primitive ``gone`` was deleted, while earlier
+        commands are still on their way to that primitive. Those commands will be refused and sent to the
+        name's next primitive, and new calls must not overtake them. ``commands`` returns all unfinished
+        commands of the client."""
         shard_map = self._context.shard_map
         if shard_map is not None and (ref.namespace, ref.name) not in self.held:
             entry = self._entry(ref, shard_map)
@@ -247,8 +255,9 @@ class NameResolver:
             self.held[entry.key] = entry
 
     def release_held(self) -> list[Call]:
-        """Releases the calls that :meth:`hold` held back, for each name whose deleted primitive has no
-        unanswered commands left. Returns the calls that are ready to be routed."""
+        """Resumes the calls that were held back so as not to overtake earlier commands to a deleted primitive
+        of the same name, once those commands are all answered. Returns the calls that are ready to be
+        routed."""
         ready: list[Call] = []
         for entry in list(self.held.values()):
             ahead = entry.ahead
@@ -299,7 +308,8 @@ class NameResolver:
         return ready
 
     def _absent(self, call: Call) -> None:
-        """Finishes a call that creates nothing, because its primitive does not exist."""
+        """Finishes a call whose primitive does not exist, and which must not create it. A command is answered
+        with ``CONDITION`` (nothing changed), and any other call with None."""
         self._context.finish(call, _NOT_HELD if call.kind == CallKind.COMMAND else None)
 
     def _catalog_request(self, entry: NameEntry, call: Call, *, settings: bool = False) -> Call:
@@ -380,7 +390,9 @@ def _serial(call: Call) -> int:
 
 
 def _refusal(ref: Reference, found: Found, settings: Found | None) -> Exception | None:
-    """Returns the error for a call of ``ref`` if it may not use this primitive."""
+    """Checks that ``found``, the catalog's description of a primitive, has the identity, type and
+    configuration that the handle ``ref`` expects. Returns the error for a mismatch, or None. ``settings``, if
+    fetched, has the values that ``configure`` has set since the creation, which also count as a match."""
     if ref.only is not None and ref.only.revision != found.revision:
         return Deleted(
             f"{shown_name(ref.name)} was deleted while it was read, and exists again; read it anew"
@@ -399,7 +411,8 @@ def _refusal(ref: Reference, found: Found, settings: Found | None) -> Exception 
 
 
 def _fits(ref: Reference, found: Found, asked: int) -> bool:
-    """Whether a primitive has the partitions and the configuration that a handle asks for."""
+    """Whether the existing primitive ``found`` has ``asked`` partitions, and the configuration that the
+    handle ``ref`` asks for."""
     if asked != found.partitions:
         return False
     if ref.config == found.config:

@@ -72,11 +72,13 @@ class NodeRequests:
         self._next = 1
 
     def status(self, with_hashes: bool, *, token: Any = None) -> Call:
-        """Starts requesting a node's status. The answer is a CBOR map."""
+        """Starts requesting a node's status. The answer is a CBOR map. With ``with_hashes``, it includes
+        hashes of the replicas' states."""
         return self._begin(Call(CallKind.STATUS, _STATUS, int(with_hashes), NO_ARGUMENTS, b""), token)
 
     def admin(self, operation: str, arguments: list[Any], *, token: Any = None) -> Call:
-        """Starts an administrator's request. The answer is an encoded value. Raises ValueError."""
+        """Starts an administrative operation, such as ``group-add``. The call's answer has the encoded
+        result. Raises ValueError if an argument is too large to send."""
         request = pack([operation, *arguments])
         try:
             unpack(request)  # An error in :meth:`send` would end all calls of the client.
@@ -85,8 +87,9 @@ class NodeRequests:
         return self._begin(Call(CallKind.STATUS, _ADMIN, int(operation in _ONCE), request, b""), token)
 
     def shard_map(self, *, everywhere: bool = False, token: Any = None) -> Call:
-        """Starts to fetch a shard map that is at least as new as that of a node, or of every connected node.
-        A node that is slow or has just started learns later than others that slots have moved."""
+        """Starts asking one connected node for its shard map, or all of them with ``everywhere``. The call
+        finishes once the client's map is at least as new as theirs. Asking all helps because a slow or
+        freshly started node learns later than others that slots have moved."""
         return self._begin(Call(CallKind.STATUS, _MAP, int(everywhere), NO_ARGUMENTS, b""), token)
 
     def reach(self, now_ms: int, *, token: Any = None) -> Call:
@@ -105,8 +108,9 @@ class NodeRequests:
     # --- While no node is connected -----------------------------------------------------------------
 
     def failed(self, connection: int, reason: str, *, is_refused: bool) -> None:
-        """Notes why a connection failed; call this before reporting it as disconnected. ``is_refused`` is
-        explained at :class:`~quorate.router.session.routes.NodeLink`."""
+        """Notes why a connection failed; call this before reporting it as disconnected. ``is_refused`` says
+        that the failure was definite, like a refused connection or an unknown host name, and not a
+        timeout."""
         link = self._connections.routes.links.get(connection)
         if link is None:
             return
@@ -132,7 +136,8 @@ class NodeRequests:
 
     @property
     def mismatch(self) -> ClusterMismatch | None:
-        """The error for all calls if another cluster has taken the client's addresses."""
+        """The error with which to fail all calls if the client's addresses now lead to a different cluster;
+        otherwise None."""
         return self._connections.routes.mismatch
 
     @property
@@ -181,7 +186,9 @@ class NodeRequests:
         self._unsent.clear()
 
     def answered(self, kind: int, items: list[Any], blob: bytes) -> None:
-        """Handles a STATUS or an ADMIN_REPLY."""
+        """Finishes a status or admin request with the node's reply, a frame of type ``kind``. ``items`` has
+        the request's id and, for an admin request, a result code and an error text. ``blob`` is the encoded
+        result."""
         form = [int] if kind == FrameKind.STATUS else [int, int, str]
         if [type(item) for item in items] != form:
             raise malformed(kind, items)
@@ -206,7 +213,8 @@ class NodeRequests:
             context.finish(call, answer, doubt_of(answer) if is_in_doubt else error_of(answer))
 
     def map_came(self, link: NodeLink) -> None:
-        """A node has answered a request for the shard map."""
+        """Records that the node at ``link`` has answered a request for the shard map, and finishes the
+        :meth:`shard_map` calls that waited only for this answer."""
         link.maps_due -= 1
         for call, due in list(self._maps.items()):
             if link in due:

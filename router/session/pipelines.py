@@ -30,8 +30,8 @@ _MARGIN_BYTES: Final = 1024
 
 
 class Pipeline:
-    """The client's commands in one slot, numbered from 1. Each pipeline corresponds to one deduplication
-    table in the group."""
+    """The queue of the client's commands for one slot, which gives them sequence numbers from 1 and tracks
+    them until they are answered. Each such queue corresponds to one deduplication table in the group."""
 
     __slots__ = (
         "_acknowledged",
@@ -60,16 +60,16 @@ class Pipeline:
         """The number that distinguishes this pipeline's deduplication table from the client's earlier and
         later tables in the slot; 0 until it is assigned."""
         self.waiting = CallQueue()
-        """Calls without a sequence, in the order they were made."""
+        """The commands that have no sequence number yet, in the order they were made."""
         self.plain: dict[int, Call] = {}
         """The non-deferred commands that are sent and unanswered, by sequence number in ascending order."""
         self.deferred: dict[int, Call] = {}
-        """Deferred commands that are unanswered or about to be withdrawn, ascending. They are never
-        acknowledged."""
+        """The commands with deferred replies that are unanswered or may still be withdrawn, by sequence
+        number in ascending order. The client does not let the group drop their answers."""
         self.returned: list[Call] = []
         """Commands sent once and surely not applied. They get new sequences under the next registration."""
         self.lease: SlotLease | None = None
-        """Counts the holds in the slot."""
+        """The lease on which the client's grants in the slot depend. It also counts these grants."""
         self.out_of_order = 0
         """How often in a row the group answered OUT_OF_ORDER."""
         self.revision = 0
@@ -87,7 +87,8 @@ class Pipeline:
         """Whether the group refuses commands because it stores too many answers. Every command then carries a
         complete acknowledgement, however many exceptions that needs, so that the group can drop answers."""
         self._head = b""
-        """The encoded head of records for ``_number`` and ``_epoch``."""
+        """The cached header of command records, for the session number ``_number`` and the slot's epoch
+        ``_epoch``."""
         self._number = self._epoch = -1
 
     @property
@@ -111,7 +112,7 @@ class Pipeline:
         return self._next > 1
 
     def calls(self) -> list[Call]:
-        """All calls that are not finished."""
+        """Returns the client's unfinished commands in this slot, sent or not."""
         return [*self.plain.values(), *self.deferred.values(), *self.returned, *self.waiting]
 
     def forget_requests(self) -> None:
@@ -121,11 +122,13 @@ class Pipeline:
                 call.forget_request()
 
     def forget_sequences(self) -> None:
-        """Starts at sequence 1 again. Call it only if no command took effect, and none can any more."""
+        """Makes the slot's next command get the sequence number 1 again. Call it only if no command took
+        effect, and none can any more."""
         self._next = 1
 
     def is_crowded(self, deferred_max: int) -> bool:
-        """Whether another call that waits for a grant would exceed the limit."""
+        """Whether the client already has ``deferred_max`` calls in this slot that wait for a grant, so that
+        it must refuse another."""
         if len(self.deferred) + len(self.waiting) < deferred_max:
             return False
         calls = (*self.deferred.values(), *self.waiting)
@@ -133,7 +136,8 @@ class Pipeline:
 
     @property
     def is_drained(self) -> bool:
-        """Whether no caller waits for a command that was sent."""
+        """Whether every command sent to this slot is answered, apart from waits for a grant that were
+        cancelled."""
         return not self.plain and all(call.is_cancelled or call.answered for call in self.deferred.values())
 
     def is_sendable(self, window: int) -> bool:
@@ -198,24 +202,28 @@ class Pipeline:
             self._resend = deque(unanswered)
 
     def answers_full(self) -> None:
-        """Handles ANSWERS_FULL: the group stores too many answers, or a batch's answers were too large. The
-        unanswered commands are then sent singly, with complete acknowledgements."""
+        """Handles a command's refusal with ANSWERS_FULL: the session's deduplication table has no room for
+        more answers, or a batch's answers were too large. The unanswered commands are then resent without
+        batching. Each lists all answers that the client has received, so that the group can drop them."""
         self._is_full = True
         self.stop_batching()
 
     def stop_batching(self) -> None:
-        """Stops batching the unanswered commands, because a record of theirs was unreadable, or its answers
-        were too large."""
+        """Makes each unanswered command go in a record of its own when it is resent. Call it if the group
+        could not decode a batch, or a batch's answers were too large."""
         for call in self.plain.values():
             call.is_alone = True
 
     def is_to_resend(self, call: Call) -> bool:
-        """Whether the call waits to be sent again, which makes present answers to it irrelevant."""
+        """Whether the command is already queued to be sent again, so that a refusal of its previous attempt
+        needs no action."""
         return call in self._resend
 
     def acknowledgement(self, size: int = 0) -> tuple[int, tuple[int, ...]]:
-        """Returns what the next command, of ``size`` bytes, acknowledges: all sequences up to the first
-        value, except those in the second."""
+        """Returns which stored answers the group may drop, for the next command to carry: all answers up to
+        the sequence number in the first value, except for the numbers in the second. The exceptions are
+        commands with deferred replies. ``size`` is the next command's size in bytes, which limits how many
+        exceptions fit into its frame."""
         plain, deferred = self.plain, self.deferred
         floor = self._floor
         while floor + 1 < self._next and floor + 1 not in plain:
@@ -244,7 +252,8 @@ class Pipeline:
         return self._head
 
     def settle(self, call: Call) -> None:
-        """Removes a finished command, so that the next command acknowledges its answer."""
+        """Removes a finished command from the queue, so that a later command tells the group to drop its
+        stored answer."""
         call.answered = True
         held = self.deferred if call.deferred else self.plain
         if call.sequence in held:
@@ -262,9 +271,13 @@ class Pipeline:
         return filler
 
     def probe(self, revision: int) -> None:
-        """Tests whether an old deduplication table still exists in the slot: queues a no-op with sequence 1,
-        and sends nothing else until that is answered. ``revision`` is the revision of the last answer from
-        the old table. See ``former_moves.py``."""
+        """Tests whether the slot still has an old deduplication table under the client's session number,
+        which would make new commands look like retries. Queues a no-op with the sequence number 1, and sends
+        nothing else until that is answered.
+
+        ``revision`` is that of the old table's last answer. An OK at a higher revision proves that the table
+        is gone. See ``former_moves.py``.
+        """
         first = self.waiting.first()
         if first is not None:
             self.plain[1] = _no_op(first, 1)
@@ -279,8 +292,9 @@ class Pipeline:
         self.returned.append(call)
 
     def renew(self) -> Pipeline:
-        """Returns a new command queue of this slot for the next registration, with the commands that are to
-        be sent under it."""
+        """Returns a fresh command queue for this slot, for use after the client has registered again. It has
+        the commands that were never sent or are known to have had no effect, without cancelled commands and
+        withdrawals."""
         pipeline = Pipeline(self.slot)
         self.returned.sort(key=_sequence)
         for call in (*self.returned, *self.waiting.drain()):

@@ -28,7 +28,8 @@ MISROUTED: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.
 
 
 class GroupReads:
-    """The follower reads of one group."""
+    """The client's waiting and unanswered queries to one group that any replica may answer, not only the
+    leader."""
 
     __slots__ = ("_context", "_encoder", "asked", "group", "session", "waiting")
 
@@ -112,7 +113,9 @@ class ReplicaReads:
         return _linearizable(given_up)
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
-        """Returns the connection to the preferred replica that is reachable, and dials better ones."""
+        """Returns a usable connection to a node with a replica of the group, or None. Each client tries the
+        nodes in its own pseudo-random order, which spreads the reads. Unconnected nodes that come earlier in
+        that order are dialed for later use."""
         routes = self._connections.routes
         for node in sorted(replica_nodes(self._context.shard_map, group), key=self._rank):
             if self._avoided.get((group, node), 0) > now_ms:
@@ -128,7 +131,9 @@ class ReplicaReads:
         return xxh3_64_intdigest(self._context.session_id + U32.pack(node))
 
     def _should_await_replica(self, now_ms: int, group: GroupId, reads: GroupReads) -> bool:
-        """Whether to wait for a connection to another replica."""
+        """Whether queries for which no replica is connected should keep waiting for a connection, instead of
+        going to the leader. They wait for up to ``DIAL_MS`` unless all replicas have failed recently, and
+        without a limit while no node at all is connected."""
         first = reads.waiting.first()
         if first is None or not self._connections.routes.nodes:
             return True

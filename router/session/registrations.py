@@ -81,7 +81,7 @@ _LEAVING: Final = RegistrationState.LEAVING
 
 
 class Event(Enum):
-    """The causes of a registration's transitions."""
+    """The events that move a registration from one :class:`RegistrationState` to the next."""
 
     ASKED = "the client asks for a number"
     ACCEPTED = "the group gives one in time"
@@ -104,9 +104,12 @@ TRANSITIONS: Final[dict[RegistrationState, dict[Event, RegistrationState]]] = {
 
 
 def end_request(context: SessionContext, group: GroupId, number: int, slot: int) -> Call:
-    """Creates the END_SESSION request for a registration. With ``GROUP_SLOT``, ``number`` is the session
-    number. With another ``slot``, it is the incarnation that identifies the client's state in that moved
-    slot."""
+    """Creates the request that asks ``group`` to end the client's registration and release its grants.
+
+    If ``slot`` is the pseudo-slot ``GROUP_SLOT``, the request ends the whole registration with the session
+    number ``number``. Otherwise it concerns only that slot, which has moved to the group, and ``number`` is
+    the id (incarnation) of the client's deduplication table there.
+    """
     record = encode_end_session(EndSession(context.session_id, number, slot))
     call = Call(CallKind.END_SESSION, Type.SESSION, 0, b"", record)
     call.group, call.slot = group, SlotId(slot)
@@ -176,13 +179,15 @@ class Registration(SlotCommands):
 
     @property
     def is_in_use(self) -> bool:
-        """Whether commands are under way or something is held."""
+        """Whether the client holds a grant under this registration, or has unfinished commands, sent or
+        not."""
         held = self.lease is not None and self.lease.is_in_use
         return held or not all(pipeline.is_idle for pipeline in self.pipelines.values())
 
     @property
     def is_busy(self) -> bool:
-        """Whether commands were sent that are not answered, or something is held."""
+        """Whether the client holds a grant under this registration, or has sent commands that are not
+        finished."""
         held = self.lease is not None and self.lease.is_in_use
         return held or any(pipeline.is_busy for pipeline in self.pipelines.values())
 
@@ -197,7 +202,8 @@ class Registration(SlotCommands):
 
     @property
     def is_owed_answer(self) -> bool:
-        """Whether an answer is outstanding that should come at once."""
+        """Whether a request of this registration is unanswered that the group should answer promptly, unlike
+        a wait for a lock."""
         pending = (self._register_request, self._end_request)
         return any(call is not None and call.link is not None for call in pending) or any(
             pipeline.plain for pipeline in self.pipelines.values()
@@ -220,7 +226,8 @@ class Registration(SlotCommands):
         return False
 
     def add_control_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the requests that begin or end the registration. Returns whether there was room for all."""
+        """Adds the pending requests that begin or end the registration to ``outgoing``, a connection's send
+        buffer. Returns False if that brought the connection to its limit of unanswered bytes."""
         return self._add_control_request(now_ms, self._register_request, outgoing) and (
             self._add_control_request(now_ms, self._end_request, outgoing)
         )
@@ -232,7 +239,8 @@ class Registration(SlotCommands):
         return outgoing.add(self.group, call, call.body)
 
     def add_commands(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the commands that may be sent now. Returns whether there was room for all."""
+        """Adds the commands that are ready to ``outgoing``, a connection's send buffer. Returns False if it
+        stopped because the connection has reached its limit of unanswered bytes."""
         if self.state is not _READY and self.state is not _LAPSED:
             return True
         context, pace = self._context, self._pace
@@ -281,14 +289,16 @@ class Registration(SlotCommands):
         self._end_pipelines(client_closed)
 
     def lose_lease(self, now_ms: int) -> None:
-        """Gives the lease up early; the group releases its locks and other holdings at once."""
+        """Treats the lease as lost before it expires, and asks the group to release the client's grants at
+        once."""
         if self.state is _READY and self.lease is not None:
             self.lease.lose()
             self.check_lease(now_ms)
             self._end_request = end_request(self._context, self.group, self.number, self.slot)
 
     def rewind(self) -> None:
-        """Sends all unanswered requests again, because their connection is of no use any more."""
+        """Queues all unanswered requests of this registration to be sent again, as after a lost connection or
+        a change of leader."""
         for call in (self._register_request, self._end_request):
             if call is not None:
                 call.forget_request()
@@ -331,15 +341,20 @@ class Registration(SlotCommands):
             self._resend(now_ms, pipeline)
         else:
             refusal = call.refusal
-            if refusal is not None and code == Code.BAD_REQUEST:  # The CANCEL came first.
+            if refusal is not None and code == Code.BAD_REQUEST:  # No earlier attempt took effect.
                 answer = Answer(refusal.code, answer.revision, refusal.result)
             elif refusal is not None and code == Code.FORGOTTEN:  # The user may not read the answer.
                 self._context.finish(call, None, doubt_of(refusal))
             self._applied(pipeline, call, answer)
 
     def _not_logged(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
-        """Handles a command that was refused before it reached the log. A no-op or a CANCEL must use up its
-        sequence number, or the group would refuse all later commands as OUT_OF_ORDER."""
+        """Handles a command that a node refused before it reached the log, for example over a quota. The
+        group applies sequence numbers without gaps, so the client sends a no-op with the command's number
+        instead.
+
+        If an earlier attempt may have taken effect, that no-op is, where possible, a ``SessionOp.CANCEL``,
+        whose answer tells the attempt's outcome.
+        """
         is_in_doubt = call.sends > 1 and call.type != Type.SESSION and not call.is_only_a_wait
         may_wait = call.deferred and call.type != Type.CATALOG  # Then a CANCEL would wait, too.
         if is_in_doubt and not (may_wait or call.done) and call.refusal is None:
@@ -355,8 +370,8 @@ class Registration(SlotCommands):
 
     def _withdraw_refused(self, filler: Call) -> None:
         """Withdraws a deferred command whose retry was refused, as happens if the client has lost a right
-        meanwhile. The group may have accepted an earlier copy, which would keep waiting and win a grant that
-        no caller receives."""
+        meanwhile. The group may have accepted an earlier attempt, which would keep waiting and win a grant
+        that no caller receives. ``filler`` is the no-op that has taken over the command's sequence number."""
         filler.sends = 1
         withdrawal = self.withdraw(filler)
         if withdrawal is not None:
@@ -369,11 +384,10 @@ class Registration(SlotCommands):
             self._pace.block(now_ms)
 
     def _applied(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
-        """Handles the answer to a command that the group has applied.
+        """Finishes a command that the group has applied, and usually lets the group drop its stored answer.
 
-        If the answer grants something and the caller has given up or not seen it yet, the client does not
-        acknowledge it. The group thus keeps the answer until the grant is withdrawn or the caller receives
-        it.
+        The group needs that answer to take a grant back. So if the caller was cancelled or has not seen its
+        grant yet, the answer is kept until the grant is withdrawn or the caller receives it.
         """
         self._pace.succeeded()
         call.answered = True
@@ -421,7 +435,7 @@ class Registration(SlotCommands):
                 self._plan_keepalive(self._registered_ms)
                 return
         elif answer.code == Code.REGISTRATION_OLD or answer.code == Code.SESSION_LOST:
-            self._pace.block(now_ms)  # This count is spent. The next attempt has a higher one.
+            self._pace.block(now_ms)  # The next attempt to register has a higher `count`.
         else:
             self.refuse_waiting(answer)
         self._happened(Event.REFUSED)
@@ -429,7 +443,8 @@ class Registration(SlotCommands):
     # --- The lease ----------------------------------------------------------------------------------
 
     def deadline_ms(self, now_ms: int, deadline_ms: int) -> int:
-        """When to check the lease again: ``deadline_ms`` or earlier."""
+        """Returns the time at which the next keepalive or check of the lease is due, or ``deadline_ms`` if
+        that is earlier."""
         lease = self.lease
         if lease is not None and self.state is _READY:
             suspends_ms = lease.suspends_ms()
@@ -445,14 +460,17 @@ class Registration(SlotCommands):
         return deadline_ms
 
     def lease_state(self, now_ms: int) -> str:
-        """Returns one of ``LeaseState``. A registration that is not needed counts as connected."""
+        """Returns ``lost`` if the lease has ended and the client has not begun to replace it, and
+        ``suspended`` if its confirmation is overdue. Otherwise returns ``connected``, also while the client
+        is not registered."""
         if self.state is _READY and self.lease is not None:
             return self.lease.state(now_ms)
         return LeaseState.LOST if self.state is _LAPSED else LeaseState.CONNECTED
 
     def is_suspect(self, now_ms: int) -> bool:
         """Whether the lease's confirmation is overdue, so that keepalives should go through another node.
-        Returns True at most once in ``stall_ms``."""
+        Returns True at most once per request timeout (``stall_ms``), so that the other node gets time to
+        answer."""
         if self.state is _READY and self.lease is not None and now_ms >= self.suspect_ms:
             self.suspect_ms = now_ms + self._pace.stall_ms
             return self.lease.suspends_ms() <= now_ms
@@ -465,7 +483,8 @@ class Registration(SlotCommands):
             self._lose_all_deferred()
 
     def confirmed(self, now_ms: int, sent_ms: int) -> None:
-        """The group confirmed the lease in answer to a request that was sent at ``sent_ms``."""
+        """Extends the lease and schedules the next keepalive, because the group has confirmed a keepalive
+        that was sent at ``sent_ms``."""
         self.check_lease(now_ms)
         if self.state is _READY and self.lease is not None:
             self.is_moving = False
@@ -478,13 +497,15 @@ class Registration(SlotCommands):
         self.keepalive_ms = self.routine_ms = since_ms + self._context.settings.renewal_ms
 
     def not_confirmed(self, now_ms: int) -> None:
-        """Handles a keepalive reply that counts only with a newer shard map, because a slot that the session
-        uses is moving. The next keepalive is sent when that map arrives, or after a short wait."""
+        """Handles a keepalive reply that does not extend the lease yet, because a slot that the session uses
+        is moving and the client needs a newer shard map first. The next keepalive is sent when that map
+        arrives, or after a short wait."""
         self.is_moving = True
         self.keepalive_ms = now_ms + min(MOVING_MS, self._context.settings.keepalive_urgent_ms)
 
     def reported_gone(self, now_ms: int) -> None:
-        """Handles the group's report, in answer to a keepalive or a JOIN, that the registration has ended."""
+        """Treats the lease and its grants as lost, because the group has replied that this registration has
+        ended."""
         self.check_lease(now_ms)
         self._ended()
 
@@ -523,7 +544,8 @@ class Registration(SlotCommands):
 
     @property
     def is_drained(self) -> bool:
-        """Whether no caller waits for a command that was sent."""
+        """Whether every command sent under this registration is answered, apart from waits for a grant that
+        were cancelled."""
         return all(pipeline.is_drained for pipeline in self.pipelines.values())
 
     def _end_pipelines(self, error: Callable[[], SessionLost] = session_lost) -> None:
@@ -535,7 +557,8 @@ class Registration(SlotCommands):
                 self.pipelines[slot] = self.active[slot] = renewed
 
     def forget(self) -> None:
-        """Forgets the registration, because its group does not exist any more, or the whole cluster."""
+        """Ends the registration without telling the group, because the group was removed or the cluster was
+        replaced. Its grants are lost, and its unanswered commands fail."""
         for call in (self._register_request, self._end_request):
             if call is not None:
                 call.forget_request()
@@ -560,8 +583,9 @@ class Registration(SlotCommands):
         return self._end_pipeline(pipeline), None
 
     def take_in(self, pipeline: Pipeline) -> None:
-        """Adopts the command queue of a moved slot once the group has attached that slot to this
-        registration, and resends the unanswered commands."""
+        """Adopts the command queue of a slot that has moved to this group, and resends its unanswered
+        commands. Call it once the group has confirmed that the client's deduplication table and grants in the
+        slot now belong to this registration."""
         self.pipelines[pipeline.slot] = pipeline
         if pipeline.lease is not None and self.lease is not None:
             pipeline.lease.follow(self.lease)

@@ -42,8 +42,8 @@ TAKEOVER_MS: Final = 4000
 
 
 def weight(call: Call) -> int:
-    """The size of a large call, doubled for each time that it was sent again. Timeouts grow with it, so
-    that copies cannot keep a slow link full."""
+    """Returns the size in bytes by which a large call extends timeouts: its real size, doubled for each
+    resend up to a limit. Retries thus become rarer, and cannot keep a slow link saturated."""
     return call.size << min(max(call.sends - 1, 0), _DOUBLINGS_MAX)
 
 
@@ -54,7 +54,8 @@ def replica_nodes(shard_map: ShardMap | None, group: GroupId) -> list[NodeId]:
 
 
 class NodeLink:
-    """One connection, from the decision to dial until its end."""
+    """The client's state for one connection to a node, from the decision to dial until the connection
+    ends."""
 
     __slots__ = (
         "address",
@@ -114,7 +115,8 @@ class NodeLink:
         self.probed_ms = 0
         """When the last probe was sent."""
         self.is_silent = False
-        """Whether the node owes answers for so long that others are asked instead. It may have frozen."""
+        """Whether the node's answers are so overdue that the client uses other nodes instead. The node may
+        have frozen."""
         self.requests: dict[int, Call] = {}
         """Calls sent and not answered, by request id."""
         self.inflight_bytes = 0
@@ -130,7 +132,7 @@ class NodeLink:
         """The id of the last request sent before the latest MAP_REQUEST. Once that map arrives, the node has
         read all requests up to this id."""
         self.prompt = 0
-        """How many of ``requests`` should be answered at once."""
+        """How many of ``requests`` the node should answer promptly, unlike a wait for a lock."""
         self.maps_due = 0
         """Requests for the shard map that the node has not answered. It answers them in order."""
         self.streams = 0
@@ -144,12 +146,13 @@ class NodeLink:
 
     @property
     def is_fit(self) -> bool:
-        """Whether to send new requests here."""
+        """Whether new requests may go to this node: it has neither announced its shutdown nor stopped
+        answering."""
         return not self.leaving and not self.is_silent
 
     def expect_reply(self, now_ms: int) -> None:
-        """Call this before sending a request that is answered at once. The node's silence counts from now if
-        it owed no answer before."""
+        """Starts timing how long the node takes to respond, unless it already owes an answer. Call it before
+        sending a request that the node should answer promptly."""
         if not self.prompt and not self.probed and not self.awaited:
             self.heard_ms = now_ms
 
@@ -179,7 +182,8 @@ class NodeLink:
             self.uploads.append((request, weight(call)))
 
     def answered(self, request: int) -> Call | None:
-        """Returns the call that waits for this request's answer; None if it no longer waits."""
+        """Stops tracking the request with the id ``request``, and returns its call; None if no call waits for
+        that request any more."""
         call = self.requests.get(request)  # Compiled code calls pop() through Python.
         if call is not None:
             del self.requests[request]
@@ -190,7 +194,8 @@ class NodeLink:
 
 
 def _state_of(link: NodeLink) -> str:
-    """Says what a connection that is not up waits for, or why it failed."""
+    """Returns a phrase for error messages that says why a connection is not usable: what it still waits for,
+    or why it failed."""
     if link.reason:
         return link.reason
     if link.protocol.state is State.START:
@@ -203,7 +208,8 @@ def _state_of(link: NodeLink) -> str:
 
 
 def _reason_of(error: QuorateError, address: str) -> str:
-    """Returns the text of ``error`` without the node's address, if it begins with that."""
+    """Returns the text of ``error``, to be shown next to ``address``. If the text begins with that address,
+    the word "it" replaces the address."""
     text = str(error)
     return f"it {text.removeprefix(address).lstrip()}" if text.startswith(address) else text
 
@@ -309,7 +315,8 @@ class Routes:
 
     @property
     def is_refused(self) -> bool:
-        """Whether no node is connected, every address has refused, and no standby is expected."""
+        """Whether waiting for a connection is pointless: no node is connected, every known address has failed
+        with a definite error such as a refused connection, and no standby is about to take over."""
         if self.nodes or self.awaits_standby:
             return False
         return all(endpoint.is_refused for endpoint in self._endpoints.values())
@@ -328,7 +335,8 @@ class Routes:
 
     @property
     def failures(self) -> dict[str, str]:
-        """Why each known address is not connected; empty while a node is connected."""
+        """Maps each known address to the reason why it is not connected; empty while any node is
+        connected."""
         if self.nodes:
             return {}
         return {
@@ -366,7 +374,7 @@ class Routes:
 
     @property
     def _is_served(self) -> bool:
-        """Whether a node is connected that is neither stopping nor silent."""
+        """Whether a node is connected that has neither announced its shutdown nor stopped answering."""
         return any(link.is_fit for link in self.nodes.values())
 
     def dial(self, now_ms: int) -> Iterator[NodeLink]:
@@ -404,8 +412,8 @@ class Routes:
         return link
 
     def welcomed(self, link: NodeLink, node: NodeId) -> bool:
-        """A node accepted the session. Returns False if it is connected already, so that this connection can
-        close."""
+        """Records that ``node`` has accepted the client's handshake on ``link``. Returns False if the client
+        already has another connection to that node, so that ``link`` can be closed."""
         endpoint = self._endpoints[link.address]
         endpoint.error, endpoint.has_served = None, True
         endpoint.reason, endpoint.is_refused, endpoint.is_foreign = "", False, False
@@ -419,7 +427,8 @@ class Routes:
         return True
 
     def closed(self, now_ms: int, link: NodeLink, error: QuorateError | None = None) -> None:
-        """A connection was lost, or could not be opened. ``error`` is set if a retry cannot change that."""
+        """Records that a connection was lost or could not be opened, and schedules the next try of its
+        address. ``error`` is set if the failure is permanent, as with an incompatible protocol."""
         self.links.pop(link.connection, None)
         if link.node_id is not None and self.nodes.get(link.node_id) is link:
             del self.nodes[link.node_id]
@@ -468,8 +477,9 @@ class Routes:
     # --- Routes -------------------------------------------------------------------------------------
 
     def learn(self, shard_map: ShardMap) -> None:
-        """Adopts a shard map. From a map that is older than the client's, only the leaders are taken. All its
-        nodes may be dialed from now on, because the given addresses may disappear for good."""
+        """Adopts a shard map. From a map that is older than the client's, only the leaders are taken. From
+        now on the client may dial every node in the adopted map, because the addresses that the user gave may
+        disappear for good."""
         if self.shard_map is None or shard_map.version >= self.shard_map.version:
             self.shard_map = shard_map
             present = {self._endpoint(node.client_address).address for node in shard_map.nodes.values()}
@@ -480,7 +490,8 @@ class Routes:
         self.leaders.update(shard_map.leaders)
 
     def forget_cluster(self) -> None:
-        """Forgets the shard map, since that of another cluster comes in its place."""
+        """Forgets the shard map and the leaders, because a restored or recovered cluster has replaced the one
+        that they describe."""
         self.shard_map = None
         self.leaders.clear()
         self._avoided.clear()
@@ -518,8 +529,13 @@ class Routes:
         return self._any(now_ms, group, present)
 
     def _any(self, now_ms: int, group: GroupId, present: NodeLink | None) -> NodeLink | None:
-        """Chooses any connection. If all nodes are to be avoided, the last reported leader comes first,
-        because the report is newer than its failure. Then comes the node whose failure is the oldest."""
+        """Chooses a connection for a group when neither its leader's connection nor the ``present`` one is a
+        good choice; None if no connected node answers.
+
+        It prefers nodes that have not recently failed to serve the group, and then nodes with a replica.
+        Among nodes that have failed, the reported leader comes first, because that report is newer than its
+        failure. Then comes the node whose failure is the oldest.
+        """
         members, leader = replica_nodes(self.shard_map, group), self.leaders.get(group)
         best: list[NodeLink] = []
         best_rank = (True, True, True, 1 << 64)
@@ -539,8 +555,8 @@ class Routes:
         return best[self._random.randrange(0, len(best))] if best else None
 
     def node_to_dial(self, group: GroupId) -> NodeId | None:
-        """A node worth connecting to for the group: its leader, or one with a replica if none is
-        connected."""
+        """Returns the node to connect to for a better route to the group: its leader or, if that is unknown,
+        a random node with a replica. Returns None if such a node is connected already, or none is known."""
         leader = self.leaders.get(group)
         if leader is not None:
             return None if leader in self.nodes else leader

@@ -41,7 +41,7 @@ class SessionSettings:
     drift_divisor: int = 50
     """The client trusts a lease for this fraction less than the timeout (2 %), because clocks drift."""
     window: int = 512
-    """Commands of one slot that may be sent and unanswered, deferred ones not counted."""
+    """The maximum number of unanswered commands in one slot, not counting commands with deferred replies."""
     deferred_max: int = 30_000
     """The maximum number of deferred calls, such as waits for a lock, in one slot. Further calls are refused.
     If the client cancels all of them just as they are granted, the group must store this many answers, and
@@ -55,7 +55,8 @@ class SessionSettings:
     call_bytes_max: int = 256 << 20
     """The limits on the number of unfinished calls and on their total size. Further calls are refused."""
     link_bytes_max: int = 8 << 20
-    """Bytes of unanswered requests on one connection."""
+    """The client sends no more requests on a connection while this many bytes of requests are unanswered
+    there."""
     frame_bytes: int = 256 * 1024
     """A frame of requests is closed at this size."""
     backoff_first_ms: int = 20
@@ -83,7 +84,7 @@ class SessionSettings:
     idle_ms: int = 30_000
     """The client ends a lease that was unused for this long."""
     names_max: int = 4096
-    """Resolved names that the client remembers."""
+    """The number of name lookups that the client caches."""
     election_ms: int = ELECTION_MS
     """The cluster's election timeout."""
 
@@ -108,7 +109,8 @@ class SessionSettings:
 
     @property
     def lease_ms(self) -> int:
-        """How long a lease is trusted, counted from when the confirmed request was sent."""
+        """How long the client trusts a lease, counted from when it sent the last request that the group
+        confirmed. This is the session timeout less a margin for clock drift."""
         return self.timeout_ms - max(self.timeout_ms // self.drift_divisor, 10)
 
     @property
@@ -121,32 +123,34 @@ class SessionSettings:
 
     @property
     def patience_ms(self) -> int:
-        """How long a node may hold a routine keepalive, to confirm it together with those of other clients.
-        A short lease has no time to spare. The next keepalive counts from the reply, so those that were
-        confirmed together arrive together again."""
+        """How long a node may delay a routine keepalive, to confirm it in one batch with those of other
+        clients. It is 0 for a short lease, which has no time to spare. Clients time their next keepalive from
+        the reply, so the keepalives of one batch arrive together again."""
         return PATIENCE_MS if self.keepalive_ms >= 10 * PATIENCE_MS else 0
 
     @property
     def renewal_ms(self) -> int:
-        """The interval from the last confirmed keepalive to sending the next. It leaves the node
-        ``patience_ms`` to delay that keepalive."""
+        """How long the client waits after a confirmed keepalive before it sends the next. This is the longest
+        allowed interval, less the time for which a node may delay a keepalive to batch it with others."""
         return self.keepalive_ms - self.patience_ms
 
     @property
     def keepalive_urgent_ms(self) -> int:
-        """Interval between keepalives while they are not confirmed."""
+        """The shorter interval at which the client repeats keepalives while a lease's confirmation is
+        overdue."""
         return max(self.timeout_ms // 12, 50)
 
 
 class Random(Protocol):
-    """A source of random numbers. The core has none of its own, so that tests can replay it."""
+    """A source of random numbers. It is passed into the session, so that tests can repeat a run exactly."""
 
     def randrange(self, start: int, stop: int) -> int:
         """Returns a whole number with ``start <= n < stop``."""
 
 
 def doubled_ms(first_ms: int, doublings: int, max_ms: int) -> int:
-    """Exponential backoff without jitter. It draws no random number."""
+    """Returns ``first_ms`` doubled ``doublings`` times, but at most ``max_ms``: an exponential backoff
+    without jitter."""
     return min(first_ms << min(doublings, 16), max_ms)
 
 

@@ -38,8 +38,9 @@ class Pace:
             self.waiting_since_ms = now_ms
 
     def block(self, now_ms: int, hint_ms: int = 0) -> None:
-        """Sends nothing for a while, with exponential backoff, but at least for as long as the node has asked
-        for. Clients that were refused together return at different times."""
+        """Pauses all requests to the group with exponential backoff, but at least for ``hint_ms``, the wait
+        that the node has asked for. The pause has random jitter, so that clients that were refused together
+        do not all retry together."""
         wait_ms = self.backoff.next_ms()
         if hint_ms > wait_ms:
             wait_ms = hint_ms + self._random.randrange(0, hint_ms // 2 + 1)
@@ -53,8 +54,9 @@ class Pace:
 
 
 class SlotCommands:
-    """The base class for owners of command pipelines, one for each slot. ``Registration`` owns the slots that
-    can send commands, and ``Joins`` owns the moved slots that are not yet attached to a registration."""
+    """The base class for objects that own the client's command queues (pipelines) in one group, one queue for
+    each slot. ``Registration`` owns the queues that can send. ``Joins`` owns those of slots that have just
+    moved to the group, until the client's registration there covers them."""
 
     __slots__ = ("_context", "_pace", "active", "group", "pipelines")
 
@@ -97,7 +99,8 @@ class SlotCommands:
         return withdraw
 
     def expects(self, call: Call) -> bool:
-        """Whether an answer to the command still matters."""
+        """Whether ``call`` is still among its slot's sent and unfinished commands, so that an answer to it
+        must be handled."""
         pipeline = self.pipelines.get(call.slot)
         held = None if pipeline is None else pipeline.deferred if call.deferred else pipeline.plain
         return held is not None and held.get(call.sequence) is call
@@ -123,12 +126,13 @@ class SlotCommands:
         self.active.clear()
 
     def clock(self, slot: int) -> LeaseClock | None:
-        """The lease that covers a slot now; None if there is none yet."""
+        """Returns the lease on which the client's grants in ``slot`` depend now; None if there is none
+        yet."""
         raise NotImplementedError
 
     def slot_lease(self, slot: int) -> SlotLease | None:
-        """Returns the object that counts a slot's holds and follows its lease across moves; None before the
-        first registration."""
+        """Returns the object that counts the client's grants in ``slot``, and that points to their current
+        lease even after the slot has moved; None before the first registration."""
         lease = self.clock(slot)
         if lease is None:
             return None
@@ -138,18 +142,20 @@ class SlotCommands:
         return pipeline.lease
 
     def answered(self, now_ms: int, call: Call, answer: Answer) -> None:
-        """Handles an answer of the group."""
+        """Handles the group's answer to ``call``, a request that this object has sent."""
         raise NotImplementedError
 
     def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
-        """Gives up a slot that has moved. Returns its pipeline (command queue), and the lease under which its
-        sequence numbers stay valid. If the lease is None, the pipeline has only calls that need new sequence
+        """Removes a slot that has moved, so that its new group can take it over. Returns the slot's command
+        queue and its lease. While that lease lasts, unanswered commands can be resent to the new group with
+        the same sequence numbers. If the lease is None, the queue has only commands that need new sequence
         numbers."""
         raise NotImplementedError
 
     def _end_pipeline(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
-        """Fails the pipeline's sent and unanswered commands, whose outcome is unknown. Returns a new pipeline
-        with the commands that were never sent, or are known to have had no effect."""
+        """Fails the sent and unanswered commands in ``pipeline``, a slot's command queue, since their outcome
+        is unknown. Returns a new queue with the commands that were never sent, or are known to have had no
+        effect."""
         for call in (*pipeline.plain.values(), *pipeline.deferred.values()):
             call.forget_request()
             self._context.finish(call, None, error())

@@ -20,7 +20,8 @@ _PROGRESS: Final = StreamEvent(-1, 0, 0, PROGRESS)
 
 
 class WatchStream:
-    """The events of one partition, each delivered once, although replicas may change."""
+    """The part of a watch that receives one partition's events. It tracks how far they have arrived, so that
+    each event is delivered once even if another node takes over sending them."""
 
     __slots__ = (
         "asked_ms",
@@ -62,9 +63,11 @@ class WatchStream:
         self.complete_revision = 0
         """All events up to this revision are buffered."""
         self.delays_answers = False
-        """Whether answers wait for this stream. A stream that starts at a position has to catch up first."""
+        """Whether the client holds back answers to calls until this stream has the events up to their
+        revisions. A stream that starts at a position has to catch up first."""
         self.covered = False
-        """Whether the node includes this stream in watermarks for the whole group."""
+        """Whether the stream has caught up, so that the node's progress reports for the whole group apply to
+        it."""
         self.is_complete = False
         """Whether the slot has left its group, and all its events from that group have arrived. The group's
         answers then no longer wait for this stream."""
@@ -118,16 +121,17 @@ class WatchStream:
     def slot_left(self) -> None:
         """Records that the watched partition's slot has left its group.
 
-        If the stream had caught up, so that the node included it in its progress reports for the whole group,
-        it has received all of that group's events. Answers to the client's calls then stop waiting for this
-        stream.
+        The client normally delays a group's answers until its watches have the events up to each answer's
+        revision. If this stream had caught up, it has all events that the old group will send, so answers
+        stop waiting for it.
         """
         if self.covered and self.delays_answers:
             self.delays_answers, self.is_complete = False, True
 
     def slot_came(self) -> None:
-        """Records that a group serves the watched partition's slot again. The stream may resume there without
-        a backoff, and answers to the client's calls wait for its events again."""
+        """Records that a group serves the watched partition's slot, as after a move, and resets the stream's
+        backoff. If the client had stopped delaying answers for this stream's events during the move, it
+        delays them again, so that a call's result never comes before its watch events."""
         self.delays_answers = self.delays_answers or self.is_complete
         self.is_complete = False
         self.tries = self.retry_ms = 0
@@ -147,13 +151,13 @@ class WatchStream:
         return True
 
     def reach(self, revision: int) -> None:
-        """All events up to ``revision`` have arrived."""
+        """Records a node's report that it has sent all of this stream's events up to ``revision``."""
         self.complete_revision = max(self.complete_revision, revision)
         self.buffered_event = max(self.buffered_event or 0, mark_of(revision))
 
     def position(self) -> int:
         """Returns the point up to which the program has consumed all of this partition's events: a revision
-        and an event number, packed by ``mark_of``."""
+        and an event's index within that revision, packed into one integer by ``mark_of``."""
         return self.taken_event if self.pending else max(self.taken_event, mark_of(self.complete_revision))
 
 
@@ -261,8 +265,9 @@ class SessionWatch:
     def begin(
         self, cluster: bytes, primitive: PrimitiveId, partitions: int, slots: dict[int, SlotId]
     ) -> None:
-        """Creates the streams, now that the primitive is known. ``slots`` has the slot of each watched
-        partition."""
+        """Creates one event stream for each watched partition, now that the lookup of the name has found
+        ``primitive``. ``slots`` maps the watched partitions to their slots. ``partitions`` is the primitive's
+        total number of partitions, and ``cluster`` is the cluster's id."""
         self.cluster, self.primitive = cluster, primitive
         window = max(self.window_bytes // max(1, len(slots)), WINDOW_BYTES_MIN)
         for partition, slot in slots.items():
@@ -311,8 +316,10 @@ class SessionWatch:
         return item
 
     def report_progress(self, now_ms: int, every_ms: int) -> bool:
-        """Buffers a progress report if the position advanced and no event is buffered. Returns False if it is
-        too early for one."""
+        """Buffers a progress event, which tells the reader that the watch's position has advanced without a
+        change to deliver. Does nothing if the position is unchanged or other events are buffered. Returns
+        False if a report is needed but the last one was less than ``every_ms`` ago, so that the caller must
+        try again later."""
         if self._buffer or not self.streams or not self.is_live:
             return True
         taken = self.taken_events()

@@ -124,7 +124,8 @@ class Watches:
 
     @property
     def has_work(self) -> bool:
-        """Whether the driver should poll now."""
+        """Whether the driver should poll now, because a watch's reader must be woken, or a node must be told
+        that it may send more events."""
         return bool(self._credit_due or self.woken)
 
     # --- Calls --------------------------------------------------------------------------------------
@@ -142,7 +143,12 @@ class Watches:
         buffer_bytes: int = BUFFER_BYTES,
         token: Any = None,
     ) -> SessionWatch:
-        """Starts a watch; see ``handle.ClientPort``."""
+        """Starts a watch of the primitive's events after the position ``after``, or from now on.
+
+        ``key`` or ``prefix`` limits the watched keys. ``previous`` adds the replaced values to events.
+        ``progress`` adds an event whenever the position advances without a change. ``token`` lets the driver
+        find the waiting task.
+        """
         watch = SessionWatch(
             ref,
             after=after,
@@ -168,7 +174,7 @@ class Watches:
         return item[1]
 
     def end(self, now_ms: int, watch: SessionWatch) -> None:
-        """Ends a watch for its user."""
+        """Ends a watch because the program has closed it, and tells the nodes to stop sending its events."""
         if not watch.is_over:
             watch.is_over = True
             self._drop(now_ms, watch)
@@ -192,9 +198,9 @@ class Watches:
             self._drop(now_ms, watch)
 
     def _was_deleted(self, now_ms: int, watch: SessionWatch) -> None:
-        """Handles the deletion of the watched primitive. The watch fails with ``Deleted``, unless it has
-        ``follows_name``. Such a watch continues with the name's next primitive, and answers to calls still
-        wait for its events."""
+        """Handles the deletion of the watched primitive. The watch fails with ``Deleted``, unless it was set
+        to outlive deletions (``follows_name``). Such a watch continues with the next primitive of that name,
+        and the client still delivers its events before the answers of the calls that caused them."""
         if not watch.follows_name:
             self.fail(now_ms, watch, _deleted())
             return
@@ -218,8 +224,9 @@ class Watches:
     # --- Names --------------------------------------------------------------------------------------
 
     def found(self, now_ms: int) -> None:
-        """Starts watches whose names have just been found to exist. Their streams begin before the first call
-        on such a name is sent, so that its answer waits for its events."""
+        """Starts the watches that were waiting for their primitive to be created, if another call has just
+        found or created it. They start before that call is sent, so that the client can deliver the call's
+        events before its answer."""
         names = self._dispatcher.resolver.found
         for watch in [
             candidate
@@ -329,8 +336,9 @@ class Watches:
             self.fail(now_ms, stream.watch, denial)
 
     def _denial_by_replicas(self, group: GroupId) -> PermissionDenied | None:
-        """Returns the error for a client inside a node if every node with a replica of the group denies it
-        access, so that it cannot watch the group. Otherwise returns None."""
+        """Returns the error with which to end a watch if every node with a replica of the group denies the
+        client access; otherwise None. This applies only to a client that runs inside a node's process, since
+        its own node admits it even if all other nodes do not."""
         routes = self._connections.routes
         if not self._connections.settings.is_in_node:
             return None
@@ -346,7 +354,8 @@ class Watches:
         )
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
-        """Chooses the leader's node, or else one with a replica; None if none is connected yet."""
+        """Chooses the connection on which to watch a group: that to its leader, or else to another node with
+        a replica. Dials such nodes and returns None if none is connected and answering."""
         routes = self._connections.routes
         self._connections.dial_for_group(now_ms, group)
         leader, best, best_rank = routes.leaders.get(group), None, 4
@@ -468,7 +477,7 @@ class Watches:
                 if watch.follows_name and not watch.resolving:  # The next primitive may exist already.
                     self._resolve(now_ms, watch)
             elif not stream.accept(event, size):
-                self._credit_due[stream] = None  # The program never takes a repetition, which used credit.
+                self._credit_due[stream] = None  # Return the credit that this duplicate event used.
             elif watch.keeps_writes_whole:
                 self._unstage(stream)
                 stream.staged.append((event, size))
@@ -479,8 +488,9 @@ class Watches:
                 watch.buffer(stream, event, size)
 
     def _unstage(self, stream: WatchStream) -> None:
-        """Delivers to the watch the events that were waiting for the rest of their revision, once all of that
-        revision has arrived or the node can send no more."""
+        """For a watch that delivers all events of one write together: passes the collected events to the
+        reader once their revision has fully arrived, or once the node can send no more, as when flow control
+        stops it."""
         staged = stream.staged
         if staged and (
             staged[0][0].revision <= stream.complete_revision or stream.is_complete or stream.is_full
@@ -554,8 +564,9 @@ class Watches:
         self._avoided[group, node] = now_ms + self._dispatcher.context.settings.avoid_ms
 
     def _resolve_again(self, now_ms: int, watch: SessionWatch) -> None:
-        """Looks the name up again, because the group does not know the primitive. It may be deleted, the
-        cached name may be outdated, or the partition may not be open yet."""
+        """Looks a watch's name up again, because the group has answered that it does not know the primitive.
+        The primitive may be deleted, the cached id may be outdated, or the group may not have created the
+        partition yet."""
         if watch.primitive is not None:
             self._dispatcher.resolver.forget(watch.ref, watch.primitive)
         if not watch.is_live:  # Nothing was promised yet, so it may follow the name to another primitive.
