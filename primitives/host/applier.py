@@ -103,8 +103,8 @@ _HOST_TIMER: Final = struct.Struct(">BQ")
 
 @dataclass(frozen=True, slots=True)
 class ApplierLimits:
-    """Limits of a group's state. All except the cache's affect replicated state, so they must be equal on all
-    nodes."""
+    """The size limits of a group's state. All of them except ``cache_bytes_max`` affect replicated state, so
+    they must be equal on all nodes."""
 
     answers_stored_max: int = ANSWERS_STORED_MAX
     sessions_max: int = SESSIONS_A_GROUP_MAX
@@ -124,9 +124,11 @@ class Applied(NamedTuple):
     ended: list[int]
     """The numbers of sessions that ended."""
     markers: list[tuple[bytes, int]]
-    """The nonces of markers, each with its revision."""
+    """The nonce and the revision of each MARKER record in the entry. At such a record, every replica hashes
+    its state, so that the hashes can be compared."""
     events: list[tuple[bytes, bytes, bytes]]
-    """Target, event id and row of each event in a watched partition."""
+    """The new events in watched partitions, each as (encoded address of the partition, event id, encoded
+    event)."""
 
 
 def stored_revision(rows: Rows) -> Revision:
@@ -148,9 +150,10 @@ def has_sessions(rows: Rows) -> bool:
 class Applier:
     """A group's replicated state.
 
-    ``rows`` are the rows flushed before. A new group has none; call :meth:`initialize` for it. ``machines``
-    are the known state machines by the number of their type. ``levels``: what the node knows of the cluster's
-    level. ``budget``: the memory for caches that the group shares with others.
+    ``rows`` reads the group's stored state. A new group has no stored state; call :meth:`initialize` for it.
+    ``machines`` are the known state machines by the number of their type. ``levels`` has the cluster's
+    feature level, as far as this node knows it. ``budget`` limits the cache memory that the group shares with
+    the node's other groups.
     """
 
     def __init__(
@@ -183,7 +186,8 @@ class Applier:
         self.log_time_ms: int = log_time_ms
         """The log time of the last applied entry."""
         self.fired = self.fired_rows = 0
-        """The number of timers that the last FIRE fired, and the rows that they wrote. Not replicated."""
+        """The number of timers that the last FIRE record ran, and the number of rows that they wrote. Not
+        replicated."""
         self.timer_rows = 0
         """The work of all timers fired since this state was opened, measured in written rows. Not
         replicated."""
@@ -288,7 +292,7 @@ class Applier:
 
     @property
     def overlay_bytes(self) -> int:
-        """The approximate size of the next flush."""
+        """The approximate number of bytes that have changed in memory, and that the next flush will write."""
         staged = 0 if self._moves is None else self._moves.staged_bytes
         return self._tables.bytes + self.session_table.answer_bytes + staged
 
@@ -337,14 +341,15 @@ class Applier:
         return self._instances.find((slot, primitive, partition)) is not None
 
     def is_idle(self, slot: int, primitive: PrimitiveId, partition: int) -> bool:
-        """Returns whether the group is going to remove that partition, unless it is used or opened again."""
+        """Returns whether the partition, such as a lock that nobody holds, is scheduled for automatic removal
+        because it is unused. Using or opening it again cancels the removal."""
         instance = self._instances.find((slot, primitive, partition))
         mark = None if instance is None or not instance.machine.IDLE_MS else self._context.mark_of(instance)
         return mark is not None and mark[0] == Mark.IDLE
 
     def machine_version(self, slot: int, primitive: PrimitiveId, partition: int) -> tuple[str, int]:
-        """Returns the name and version of the code that a partition runs (see :meth:`Machine.running`), or
-        ``("", 0)`` if the group does not have the partition."""
+        """Returns the class name and version of the user's state machine that a partition runs. Returns
+        ``("", 0)`` for a built-in type, or if the group does not have the partition."""
         instance = self._instances.find((slot, primitive, partition))
         if instance is None:
             return "", 0
@@ -416,8 +421,8 @@ class Applier:
         )
 
     def close(self) -> None:
-        """Ends the use of this state. Its parts refer to one another; without this, they would stay in memory
-        until the next full garbage collection."""
+        """Releases the applier's memory; the applier cannot be used afterwards. Its components refer to one
+        another, so without this call they would stay in memory until the next full garbage collection."""
         self._appliers.clear()
         self._tables.close()
 
@@ -425,7 +430,8 @@ class Applier:
 
     @property
     def moves(self) -> Moves:
-        """The moves in which the group takes part. Created on first use, since most groups never need it."""
+        """The object that handles moves of slots into and out of this group. It is created on first use,
+        since most groups never need it."""
         moves = self._moves
         if moves is None:
             moves = self._moves = Moves(
@@ -441,9 +447,14 @@ class Applier:
         return moves
 
     def registration_in(self, slot: int, session_id: bytes, number: int) -> int | None:
-        """Translates the session number that a client uses in ``slot`` into the number of the live session in
-        this group. Returns 0 if there is no such session, and None if the group does not serve the slot. With
-        ``GROUP_SLOT``, it finds only the session that the client registered directly with this group."""
+        """Returns this group's number for the live session that a client calls ``number`` in its requests for
+        ``slot``. The two numbers can differ if the slot has moved here, because each group numbers sessions
+        separately.
+
+        Returns 0 if there is no such session, and None if the group does not serve the slot. If ``slot`` is
+        ``GROUP_SLOT``, which stands for the group itself, only a session that the client registered directly
+        with this group is found.
+        """
         if slot != GROUP_SLOT and slot not in self._owned:
             return None
         session = self.session_table.of_client(slot, session_id, number)
@@ -453,10 +464,10 @@ class Applier:
         """Returns the lowest shard map version that a client must have before this group confirms the lease
         of the session ``number``.
 
-        0 means that any version will do. ``FROZEN`` means that no version will, because the session has state
-        in slots that are moving to another group. That group may already serve these slots, and times their
-        lease separately. A client that does not know of the move would trust this group's confirmation for
-        locks that the other group is about to release.
+        0 means that any version will do. The constant ``FROZEN``, which exceeds every version, means that no
+        version will, because the session has state in slots that are moving to another group. That group may
+        already serve these slots, and runs a separate lease for the session. A client that does not know of
+        the move would trust this group's confirmation for locks that the other group is about to release.
         """
         session = self._alive.get(number)
         if session is None:
@@ -464,10 +475,13 @@ class Applier:
         return FROZEN if self.slots.freezing(session) else session.left_at
 
     def awaited_map(self, number: int) -> list[int]:
-        """Describes the shard map that a client needs before it may count a confirmation of this session's
-        lease. That map must show the moves of all slots that have left the session, or are leaving it.
-        Returns ``[minimum version, slot, epoch, slot, epoch, ...]``, with one slot of each unfinished move
-        and its epoch before the move."""
+        """Describes the shard map that a client must have before it may trust this group's renewal of the
+        lease of the session ``number``. The renewal does not cover the session's grants in slots that have
+        left the group or are leaving it, so the client must know of these moves.
+
+        Returns ``[minimum map version, slot, epoch, slot, epoch, ...]``. The version covers the finished
+        moves. Each pair names one slot of an unfinished move, with the slot's epoch before the move.
+        """
         session = self._alive[number]
         awaited = [session.left_at]
         for frozen in self.slots.freezing(session):
@@ -478,24 +492,33 @@ class Applier:
     # -- changing the state --------------------------------------------------------------------------------
 
     def initialize(self, slots: Iterable[int], epoch: int = 1, incarnation: int = 0) -> None:
-        """Sets the first state of a new group, which owns ``slots`` at ``epoch``. Call it before the first
-        entry. The log has no entry for it, since every replica is created from the same record of group 0."""
+        """Sets the first state of a new group, which owns ``slots`` at ``epoch``. The group's revisions start
+        with the cluster's ``incarnation`` in their upper bits, so they exceed all revisions of a lower
+        incarnation.
+
+        Call this before applying the first log entry. The step itself is not logged, since every replica is
+        created from the same description in group 0.
+        """
         self.slots.initialize(sorted(slots), epoch)
         self._context.revision = Revision(incarnation << INCARNATION_SHIFT)
 
     def raise_revision(self, revision: int) -> None:
-        """Makes all later revisions exceed ``revision``. A restored or recovered cluster and a newly opened
-        partition need this."""
+        """Makes all later revisions of the group exceed ``revision``. This keeps revisions and fencing tokens
+        growing after a cluster is restored or recovered, and after a deleted primitive is created again in
+        another group."""
         self._context.revision = Revision(max(self._context.revision, revision))
 
     def run_offline(self, target: bytes, method: Any, argument: int) -> bool:
-        """Calls ``method(context, argument)`` for a partition, even in a frozen slot, at the next revision.
-        Returns whether the call succeeded. The call bypasses the log, so this must be the group's only
-        replica."""
+        """Calls a state machine's ``method(context, argument)`` on the partition whose encoded address is
+        ``target``, at the next revision, even in a frozen slot. Returns False if the call failed, and True if
+        it succeeded or the partition no longer exists.
+
+        The call bypasses the log, so this must be the group's only replica.
+        """
         slot, primitive_slot, revision, partition = TARGET.unpack(target)
         primitive = PrimitiveId(SlotId(primitive_slot), Revision(revision))
         instance = self._instances.find((slot, primitive, partition))
-        if instance is None:  # It was draining, and an earlier call has ended its last hold.
+        if instance is None:  # An earlier call released its last grant, which completed its deletion.
             return True
         context = self._context
         context.level = context.level_carried or self._levels.former
@@ -506,11 +529,14 @@ class Applier:
         return result is not FAILED
 
     def apply(self, data: bytes, records: Sequence[Record] | None = None) -> Applied:
-        """Applies the data of an entry. ``records`` may have its decoded records.
+        """Applies the records in the ``data`` of a committed log entry, and returns their answers and events.
+        A caller that has already decoded the records may pass them as ``records``.
 
-        Each record uses one revision, whether or not it succeeds; a FIRE record uses one for each due timer
-        that it runs, and a batch one for each command. Raises ``BadRecord`` before it changes anything, and
-        errors of ``rows``.
+        Each record advances the group's revision by one, whether or not it succeeds. A batch advances it for
+        each command, and a FIRE record, which runs due timers, for each timer.
+
+        Raises ``BadRecord`` for malformed data, before anything changes. Errors from reading the store
+        propagate.
         """
         if records is None:
             log_time_ms, parts = decode_entry(data)
@@ -549,8 +575,8 @@ class Applier:
         return applied
 
     def flush(self, sink: Sink) -> None:
-        """Writes everything applied since the last flush. Later reads of these rows go to ``rows``, which
-        must have them before the next call of :meth:`apply` or :meth:`query`."""
+        """Writes all changes since the last flush to ``sink``. The applier reads these rows from the store
+        from then on, so the store must have them before the next call of :meth:`apply` or :meth:`query`."""
         moves = self._moves
         if moves is not None:
             sink = moves.tap(sink)
@@ -585,9 +611,13 @@ class Applier:
         return self._tables.object_bytes * 2 > self._tables.row_bytes
 
     def trim_cache(self) -> None:
-        """Drops the cached rows. Drops the objects of primitives as well, if everything is flushed and they
-        are over a third of the cache. Otherwise they stay, since tables know where scans can skip removed
-        rows. The store must have the flushed rows before the next read."""
+        """Frees memory by dropping the cached rows. The store must have all flushed rows before the next
+        read.
+
+        Also drops the Python objects of partitions and their tables, if everything is flushed and these
+        objects take over a third of the cache. Otherwise they are worth keeping, because a table object
+        remembers ranges of deleted rows that its scans can skip.
+        """
         drops_objects = self._has_mostly_objects and self._tables.is_clean and self._histories.is_clean
         self._tables.forget_rows()
         if drops_objects:
@@ -611,8 +641,9 @@ class Applier:
     def _join(self, command: Command) -> bytes | None:
         """Applies a command with the sequence number 0, and returns its encoded answer.
 
-        Only a JOIN may have that number. A JOIN attaches a client's state in a moved slot to the client's
-        session in this group.
+        Only a JOIN may have that sequence number. A client sends JOIN after a slot has moved to this group,
+        to put its grants, waiting calls and deduplication table in that slot under its registration with this
+        group.
         """
         is_join = command.type == Type.SESSION and command.op == SessionOp.JOIN
         if not is_join or self._context.level < LEVEL_OF_HOLDS:
@@ -637,7 +668,7 @@ class Applier:
 
     def _end_session(self, record: EndSession | Expire) -> bytes:
         session = self._alive.get(record.number)
-        # The client names its state in a moved slot, for which it has not completed a JOIN.
+        # The client ends a session that arrived with a moved slot, and that it has not claimed by a JOIN.
         if isinstance(record, EndSession) and record.slot != GROUP_SLOT:
             if record.slot not in self._owned:
                 return self._refusal(Code.WRONG_SLOT)
@@ -760,8 +791,8 @@ class Applier:
         return answer
 
     def _sweep_timers(self, after: bytes) -> None:
-        """Arms a timer that removes the next batch of leftover timers, whose slots have moved to another
-        group."""
+        """Schedules the next step of a cleanup that deletes the timers of slots which have left the group.
+        The step continues after the timer with the key ``after``; empty bytes start at the first timer."""
         self._tables.begin()
         self._timers.arm(self.log_time_ms, HOST_TARGET, bytes((HostTimer.SWEEP,)) + after)
 

@@ -44,11 +44,13 @@ from quorate.primitives.wire.records import U32, U64, Query, Read, Type
 from quorate.primitives.wire.together import SEPARATOR, check_full_name, shown_name
 
 NAMES: Final = 0
-"""Namespace, a zero byte and name → :class:`Found`."""
+"""The number of the table that maps names to encoded :class:`Found` values. A key is the namespace, a zero
+byte and the name."""
 IDS: Final = 1
-"""Revision of creation → the key in ``NAMES``."""
+"""The number of the table that maps the revision at which a primitive was created to its key in ``NAMES``."""
 WAITERS: Final = 2
-"""Revision of creation of the deleted primitive, and revision of the deferred command → its waiter."""
+"""The number of the table of commands that wait for a deletion. A key is the revision at which the primitive
+was created, followed by the command's revision. The value identifies the command for its deferred reply."""
 REMAINS: Final = 4
 """The table of state that outlives deleted primitives. Under a type and a key of ``NAMES``, it has what later
 primitives of that name and type inherit. Under a type alone, it has what all new primitives of that type
@@ -79,7 +81,8 @@ class CatalogOp:
     is being deleted."""
     LOOKUP: Final = 2
     """A query, ``[namespace, name]``: a :class:`Found`, or ``CONDITION`` if there is none. With a third
-    argument that is true, its ``config`` is the row of ``replicated/settings.py``."""
+    argument that is true, the answer's ``config`` has the primitive's current settings instead, as
+    ``replicated/settings.py`` encodes them."""
     LOOKUP_ID: Final = 3
     """A query, ``[revision]``: looks up the primitive that was created in this slot at that revision. The
     answer is a :class:`Found`, or ``CONDITION`` if there is none or it is being deleted."""
@@ -95,7 +98,7 @@ class CatalogOp:
     :func:`decode_name`. ``CONDITION`` if there is none."""
     TRANSACT: Final = 7
     """A command, ``[]``, with calls to primitives of the slot as its body; see ``transaction_records``. The
-    host executes it, not the catalog's state machine."""
+    class ``Transactions`` executes it, not the catalog's state machine."""
 
 
 class Found(NamedTuple):
@@ -109,11 +112,11 @@ class Found(NamedTuple):
     slot."""
     config: bytes
     deleting: bool = False
-    """Whether it is being deleted; some of its partitions may not exist any more."""
+    """Whether the primitive is being deleted; some of its partitions may not exist any more."""
 
 
 class Listed(NamedTuple):
-    """A name in a listing."""
+    """One primitive in a listing: its name, id, type and number of partitions."""
 
     name: str
     slot: SlotId
@@ -124,7 +127,7 @@ class Listed(NamedTuple):
 
 
 def encode_found(found: Found) -> bytes:
-    """Encodes ``found``, for rows and answers."""
+    """Encodes the description of a primitive, as the catalog stores it and returns it to clients."""
     partitions = found.partitions | (_DELETING if found.deleting else 0)
     return _ROW.pack(found.revision, found.type, partitions) + found.config
 
@@ -137,7 +140,8 @@ def decode_found(data: bytes) -> Found:
 
 
 def listed_row(slot: int, found: Found) -> bytes:
-    """Encodes the row of a name in the group's table of all names."""
+    """Encodes the entry of the primitive ``found`` for the group-wide index of names, from which listings are
+    answered. ``slot`` is the slot of the primitive's name."""
     drains = found.deleting and not found.partitions
     return _LISTED.pack(slot, found.revision, found.type, _DELETING if drains else found.partitions)
 
@@ -159,8 +163,9 @@ def decode_listed_row(row: bytes) -> tuple[int, int, int, int]:
 
 
 def decode_listed(data: bytes) -> tuple[list[Listed], str]:
-    """Decodes the answer of ``CatalogOp.LIST``: the names, and ``after`` for the next page, empty if there is
-    none. Raises ValueError or ``struct.error`` if it is malformed."""
+    """Decodes a page of a listing of primitives, the answer of ``CatalogOp.LIST``. Returns the primitives,
+    and the name after which the next page starts, which is empty on the last page. Raises ValueError or
+    ``struct.error`` if the data is malformed."""
     (size,) = _NEXT.unpack_from(data)
     at = _NEXT.size + size
     following = data[_NEXT.size : at].decode()
@@ -173,7 +178,10 @@ def decode_listed(data: bytes) -> tuple[list[Listed], str]:
 
 
 def encode_listed(listed: Iterable[Listed], following: str) -> bytes:
-    """Encodes a page of names as an answer of ``CatalogOp.LIST``; the inverse of :func:`decode_listed`."""
+    """Encodes a page of names as an answer of ``CatalogOp.LIST``; the inverse of :func:`decode_listed`.
+
+    ``following`` is the name after which the next page starts, or empty on the last page.
+    """
     cursor = following.encode()
     rows = [pack(list(item)) for item in listed]
     return b"".join((_NEXT.pack(len(cursor)), cursor, *(U32.pack(len(row)) + row for row in rows)))
@@ -188,18 +196,19 @@ def decode_name(data: bytes) -> tuple[str, int, str]:
 def create_arguments(
     namespace: str, name: str, type: int, partitions: int | None, config: bytes | None
 ) -> tuple[list[Any], bytes]:
-    """Returns the arguments and body of ``CatalogOp.CREATE``. ``config`` None accepts an existing primitive
-    as it is."""
+    """Returns the arguments and body of the catalog command that finds or creates a primitive. If ``config``
+    is None, the command accepts an existing primitive whatever its configuration and number of partitions."""
     return [namespace, name, type, partitions, config is not None], config or b""
 
 
 def lookup_query(slot: SlotId, epoch: int, namespace: str, name: str) -> Query:
-    """Returns the query for the primitive of a name."""
+    """Builds the catalog query that looks up a primitive by its name."""
     return _query(slot, epoch, CatalogOp.LOOKUP, [namespace, name])
 
 
 def lookup_id_query(slot: SlotId, epoch: int, revision: int) -> Query:
-    """Returns the query for the primitive that was created in ``slot`` at ``revision``."""
+    """Builds the catalog query that looks up a primitive by its id: the ``slot`` and ``revision`` of its
+    creation."""
     return _query(slot, epoch, CatalogOp.LOOKUP_ID, [revision])
 
 
@@ -278,7 +287,8 @@ class CatalogMachine(Machine):
         return OK
 
     def forget(self, ctx: CatalogContext, revision: Revision) -> None:
-        """Frees the name of a primitive that the host removes because it is idle."""
+        """Removes from the catalog the primitive that was created at ``revision``. This is called when an
+        unused primitive, such as an idle lock, is removed automatically."""
         key = ctx.table(IDS).get(U64.pack(revision))
         if key is not None:
             _forget(ctx, key, revision)
@@ -287,7 +297,8 @@ class CatalogMachine(Machine):
         """Deletes the unpartitioned primitive that was created at ``revision``, once its last grant has been
         released, and frees its name (see :meth:`freed`).
 
-        Returns CONDITION and does nothing if the primitive is partitioned or unknown.
+        Does nothing, and returns the code CONDITION (precondition not met), if the primitive is partitioned
+        or unknown.
         """
         key = ctx.table(IDS).get(U64.pack(revision))
         row = None if key is None else ctx.table(NAMES).get(key)
@@ -297,8 +308,9 @@ class CatalogMachine(Machine):
         return self.freed(ctx, revision)
 
     def freed(self, ctx: CatalogContext, revision: Revision) -> Result:
-        """Frees the name of a primitive whose partitions are all deleted, and answers the commands that
-        deleted it. Commands that wait to create the name again are left to :meth:`resume`."""
+        """Frees the name of the primitive that was created at ``revision``, once all its partitions are
+        deleted, and answers the commands that asked for the deletion. Commands that wait to create the name
+        again are left to :meth:`resume`."""
         key = ctx.table(IDS).get(U64.pack(revision))
         row = None if key is None else ctx.table(NAMES).get(key)
         if key is None or row is None or not decode_found(row).deleting:
@@ -316,9 +328,13 @@ class CatalogMachine(Machine):
         return OK
 
     def resume(self, ctx: CatalogContext, revision: Revision, refusal: Result | None = None) -> bool:
-        """Executes the first command that waits to create a new primitive under the name of a deleted
-        primitive. With a ``refusal``, answers that command with the refusal instead; the caller passes one
-        after the execution has failed. Returns False if no command waits."""
+        """Executes the first command that waits to reuse the name of a deleted primitive, and gives it its
+        deferred reply. ``revision`` is the revision at which the deleted primitive was created. Returns False
+        if no command waits.
+
+        If the execution fails, the caller calls again with an error as ``refusal``. The command then gets
+        that error and is not executed.
+        """
         waiters = ctx.table(WAITERS)
         start = U64.pack(revision)
         first_waiter = next(waiters.scan(start, after(start)), None)
@@ -400,7 +416,8 @@ _FORM: Final = b"not of the operation's form"
 
 
 def _name_key(args: list[Any], level: int) -> bytes | str:
-    """Returns the key of ``[namespace, name]``, or a message that says what is wrong with them."""
+    """Validates ``args`` as ``[namespace, name]`` at the feature level ``level``. Returns the name's key in
+    the catalog as bytes, or an error message as a string."""
     if len(args) != 2:
         return _FORM.decode()
     namespace, name = args
@@ -434,7 +451,8 @@ def _make(ctx: CatalogContext, key: bytes, found: Found) -> Result:
 
 
 def _is_hidden(ctx: CatalogContext, found: Found) -> bool:
-    """Whether the primitive's deletion was already reported as done, although it still waits for holders."""
+    """Whether lookups must treat the primitive as gone: its deletion was already reported as done, but still
+    waits for sessions to release their grants."""
     return found.deleting and not found.partitions and ctx.holds_only(found.type)
 
 
@@ -445,7 +463,11 @@ def _forget(ctx: CatalogContext, key: bytes, revision: Revision) -> None:
 
 
 def _wait(ctx: CatalogContext, found: Found, kind: int, rest: bytes = b"") -> Result:
-    """Defers the reply to the command until the deletion is finished."""
+    """Defers the reply to the current command until the primitive ``found`` is deleted.
+
+    ``kind`` says whether the command began the deletion, asks for the same deletion, or wants to create the
+    name again. In the last case, ``rest`` has the command's encoded arguments and body.
+    """
     waiters = ctx.table(WAITERS)
     start = U64.pack(found.revision)
     if len(list(islice(waiters.scan(start, after(start)), DELETING_WAITERS_MAX))) >= DELETING_WAITERS_MAX:

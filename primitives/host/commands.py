@@ -76,9 +76,11 @@ def may_fetch(retry: Command | CommandBatch, target: Target) -> bool:
     """Whether ``retry``, which reuses an earlier command's sequence number, may read that command's stored
     result. ``target`` is the partition that produced the result.
 
-    A command of type SESSION, such as a no-op, may fetch any result if it names no primitive: nodes accept
-    such a command only from callers that may read everything. Any retry may fetch a result of the catalog,
-    because that contains no data newer than the original command.
+    Nodes check a caller's rights only for the primitive that a command names, so the retry must name the same
+    primitive as the earlier command. There are two exceptions. An operation on the session itself, such as a
+    no-op, may read any result if it names no primitive, because nodes accept that only from callers who may
+    read everything. And any retry may read a result of the catalog, which contains no data newer than the
+    earlier command.
     """
     if target[1] == CATALOG_ID or (retry.type == Type.SESSION and retry.primitive == CATALOG_ID):
         return True
@@ -127,11 +129,14 @@ class Commands:
         self._older_max: Final = min(answers_stored_max, FORMER_ANSWERS_STORED_MAX)
 
     def apply(self, command: Command) -> bytes | None:
-        """Applies a command and returns its answer, or None if the reply is deferred.
+        """Applies a command, unless it is a retry, and returns its encoded answer. Returns None if the reply
+        is deferred.
 
-        ``SESSION_LOST``, ``WRONG_SLOT``, ``OUT_OF_ORDER`` and ``ANSWERS_FULL`` leave the command's sequence
-        unused. After ``ANSWERS_FULL`` its acknowledgements still count. ``FORGOTTEN`` means that the command
-        was applied and acknowledged.
+        Four refusals do not consume the command's sequence number: ``SESSION_LOST``, ``WRONG_SLOT``,
+        ``OUT_OF_ORDER`` (an earlier command is missing) and ``ANSWERS_FULL`` (the deduplication table is
+        full). Even with ``ANSWERS_FULL``, the earlier answers that the command acknowledges are dropped from
+        the table. A retry gets ``FORGOTTEN`` if the command was applied and its answer was dropped in that
+        way.
         """
         (
             session_id,
@@ -195,8 +200,9 @@ class Commands:
         return None if code == Code.PENDING else answer
 
     def _is_full(self, answers: int) -> bool:
-        """Whether a deduplication table with this many stored answers is full. The limit affects what a log
-        entry does, so the higher limit applies only from ``LEVEL_OF_MANY_WAITS`` on."""
+        """Whether a deduplication table with this many stored answers is full. Older releases have a lower
+        limit. All replicas must agree, so that lower limit applies until the feature level reaches
+        ``LEVEL_OF_MANY_WAITS``."""
         if answers < self._older_max:
             return False
         return answers >= self._answers_stored_max or self._execution.context.level < LEVEL_OF_MANY_WAITS
@@ -206,13 +212,17 @@ class Commands:
         return self._execution.context.level >= LEVEL_OF_TRANSACTIONS
 
     def apply_batch(self, batch: CommandBatch) -> bytes:
-        """Applies a batch and returns its answer. Each command uses a revision and is applied as by
-        :meth:`apply`, except that one with a deferred reply fails. If a command is refused without using up
-        its sequence number, all later ones get ``OUT_OF_ORDER``.
+        """Applies a batch of one session's consecutive commands, and returns all their answers, encoded as
+        one.
 
-        ``SESSION_LOST``, ``WRONG_SLOT`` and, if an earlier command is missing, ``OUT_OF_ORDER`` refuse the
-        whole batch. When the answers exceed ``BATCH_ANSWER_BYTES_MAX``, the rest is ``ANSWERS_FULL``, and the
-        client sends it again.
+        Each command advances the group's revision and is applied as by :meth:`apply`, but a command that
+        would have to wait fails. If the deduplication table is full, the command is not executed. That leaves
+        a gap in the session's sequence numbers, so all later commands get ``OUT_OF_ORDER``. Once the answers
+        exceed ``BATCH_ANSWER_BYTES_MAX``, the remaining commands get ``ANSWERS_FULL``, and the client sends
+        them again.
+
+        The whole batch is refused if the session has ended (``SESSION_LOST``), the group does not serve the
+        slot (``WRONG_SLOT``), or a command before the batch is missing (``OUT_OF_ORDER``).
         """
         (
             session_id,
@@ -298,7 +308,10 @@ class Commands:
         args: list[Any],
         body: bytes,
     ) -> bytes:
-        """Executes one command of a batch on the partition ``instance``, and returns the encoded answer."""
+        """Executes one command of a batch on the partition ``instance``, and returns the encoded answer.
+
+        ``number`` is the number by which the slot's rows refer to the command's session.
+        """
         if instance is None or instance.type != type:
             return self._refusal(Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH)
         return self._execution.apply(instance, number, sequence, op, args, body)[1]
@@ -331,7 +344,8 @@ class Commands:
         return self._refusal(Code.OK if awaited is not None and is_no_op else Code.FORGOTTEN)
 
     def _session_op(self, command: Command, dedup: DeduplicationTable) -> tuple[int, bytes]:
-        """Executes an operation on the session itself."""
+        """Executes a command that concerns the session itself, such as a no-op or the cancellation of a
+        waiting call. Returns the status code and the encoded answer."""
         if command.op == SessionOp.NOOP:
             return Code.OK, self._refusal(Code.OK)
         args = command.args
@@ -344,8 +358,13 @@ class Commands:
         return self._withdraw(args[0], command.sequence, dedup)
 
     def _withdraw(self, number: int, sequence: int, dedup: DeduplicationTable) -> tuple[int, bytes]:
-        """Withdraws the deferred command ``number``, or releases what it was granted. Its answer is then
-        WITHDRAWN."""
+        """Cancels the session's earlier command with the sequence number ``number``. If that command still
+        waits, for example for a lock, it stops waiting. If it was already granted something, the grant is
+        released. Either way, its stored answer becomes the code WITHDRAWN.
+
+        ``sequence`` is the sequence number of the cancellation itself, whose status code and encoded answer
+        are returned.
+        """
         target = dedup.pending.get(number)
         granted: bytes | None = None
         if target is None:

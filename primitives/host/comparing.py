@@ -44,8 +44,9 @@ HALTED_TEXT: Final = (
     "the machine is being stopped, because a call took too much CPU time or a node has --stop-machine; "
     "`quorate status` has the details. This call may have taken effect on other replicas"
 )
-"""The error text for calls to a halted state machine. It is replicated, so it names no source line: each
-replica may have been interrupted at a different line."""
+"""The error text for calls to a state machine that this replica has ceased to run, before a log entry stops
+it on all replicas. It is replicated, so it names no source line: each replica may have been interrupted at a
+different line."""
 
 _STATE: Final = struct.Struct(">B8sQ8s")
 """Flags, digest, log time of the checkpoint and its digest. In the row of a stopped machine, the names and
@@ -57,7 +58,7 @@ stored ``slice`` object."""
 _IS_ARMED: Final = 1
 """Flag: the timer of the next checkpoint is armed."""
 _IS_LOGGED: Final = 2
-"""A leader has logged the checkpoint."""
+"""Flag: a leader has written the last checkpoint's digest to the group's log."""
 _IS_STOPPED: Final = 4
 _NONE: Final = bytes(8)
 _HALTED: Final = b"\xff" * 8
@@ -78,13 +79,14 @@ class Stopped(NamedTuple):
 
     name: str
     kind: str
-    """The name of its class."""
+    """The name of the state machine's class."""
     differs: str
-    """Which nodes' replicas differ, such as ``n3 differs from n1``; or the reason of the halt."""
+    """Which nodes' replicas differ, such as ``n3 differs from n1``; or the reason why a replica asked to stop
+    the state machine."""
     at_ms: int
-    """The log time of the checkpoint at which they differed."""
+    """The log time of the checkpoint at which the replicas differed."""
     because: str
-    """The whole reason, for the log."""
+    """The reason for the stop as a full clause, for the node's log messages."""
 
 
 class Comparing:
@@ -120,7 +122,7 @@ class Comparing:
         digest is still empty. A record with only one digest is logged only if this replica is the leader.
         Neither this field nor the following fields are replicated."""
         self.stopped: Final[dict[Target, Stopped]] = {}
-        """The stopped machines that this replica has met since it was opened."""
+        """The stopped state machines that this replica has noticed since it was opened, by partition."""
         self.news: Final[list[Stopped]] = []
         """The stopped state machines that the node has not yet written to its log."""
         self.failures: Final[list[str]] = []
@@ -152,8 +154,8 @@ class Comparing:
     # -- digests -------------------------------------------------------------------------------------------
 
     def objection(self, instance: Instance) -> bytes:
-        """Returns the error text that tells a caller why a stopped or halted state machine refuses
-        commands."""
+        """Returns the error text that tells a caller why a user's state machine refuses commands, for example
+        because its replicas have diverged."""
         if not self._row[0] & _IS_STOPPED:
             return HALTED_TEXT.encode()
         stopped = self._note(instance, self._row)
@@ -173,14 +175,16 @@ class Comparing:
         """Returns whether a user's state machine must not run: a log entry has stopped it, or this replica
         has asked for such an entry.
 
-        Call this before :meth:`add`, which uses the row that this method reads.
+        This also loads the running hash of the state machine's changes, so call it before :meth:`add` updates
+        that hash.
         """
         row = self._row = instance.digest or _NEW
         return not _runs(row)
 
     def halt(self, instance: Instance, reason: str) -> None:
-        """Asks the leader to stop the state machine whose call is being executed. :meth:`add` marks the state
-        machine as halted on this replica, after the call has been undone."""
+        """Asks the leader to stop, on all replicas, the user's state machine whose call is being executed,
+        for example because the call took too much CPU time. This replica does not wait for the leader: once
+        the call is undone, :meth:`add` records that the state machine runs no more commands here."""
         self._halts = True
         self.report(instance, f"this replica runs no more of its commands, because {reason}")
         self._want_stop(instance, reason)
@@ -201,7 +205,7 @@ class Comparing:
         for changed, key, _ in tables.undo:
             if isinstance(changed, BufferedTable):
                 parts.append(changed.prefix)
-                if not changed.is_host:  # The host's keys depend on what else the group does.
+                if not changed.is_host:  # Keys of bookkeeping rows depend on what else the group does.
                     parts.append(key)
                 parts.append(changed.overlay.get(key) or b"")
         digest = _HALTED if self._halts else xxh3_64_digest(b"".join(parts))
@@ -262,7 +266,8 @@ class Comparing:
         answer.
 
         If the record's hashes differ from each other, stops the state machine. Otherwise compares them with
-        this replica's hash, and asks to have any difference logged.
+        this replica's hash, and if that differs, asks the leader to append both hashes to the group's log,
+        which then stops the state machine everywhere.
         """
         slot, primitive, partition, at_ms, digests = record
         revision = self._context.revision
@@ -288,12 +293,16 @@ class Comparing:
 
     def _want_own(self, record: Compare, row: bytes) -> None:
         """Asks the leader to log ``record`` again with this replica's hash of the state machine added, so
-        that all replicas can compare the hashes."""
+        that all replicas can compare the hashes.
+
+        ``row`` is the stored row with this replica's hash.
+        """
         self._want(record._replace(digests=[*record.digests, ("", _digest_at(row, record.at_ms))]))
 
     def _stop(self, instance: Instance, row: bytes, record: Compare) -> None:
-        """Marks a state machine as stopped. Every replica then asks to have its own digest logged, which
-        shows which replicas differ from the majority."""
+        """Makes a user's state machine refuse all further commands, because the replicas' hashes of it in
+        ``record`` differ. ``row`` is the stored row with this replica's hash. Every replica then asks the
+        leader to log its own hash, which shows which replicas differ from the majority."""
         at_ms, known = record.at_ms, dict(record.digests)
         if row[0] & _IS_STOPPED:
             at_ms = _STATE.unpack_from(row)[2]
@@ -312,7 +321,9 @@ class Comparing:
     # -- reports -------------------------------------------------------------------------------------------
 
     def _note(self, instance: Instance, row: bytes) -> Stopped:
-        """Notes a stopped machine for the node's log and status."""
+        """Returns the description of a user's state machine that was stopped, for example because its
+        replicas diverged. The first call decodes the reason from the stored ``row``, and queues the
+        description for the node's log messages and status."""
         stopped = self.stopped.get(instance.key)
         if stopped is None:
             digests = unpack(row[_STATE.size :])
@@ -349,8 +360,8 @@ def _reason(digests: list[list[Any]]) -> str:
     """Returns the most specific reason that a replica gave for stopping a user's state machine, or an empty
     string.
 
-    ``digests`` has pairs of a node's name and its hash. A pair with a special hash has a reason in place of
-    the name.
+    Each item of ``digests`` is either ``[node name, that node's hash of the state machine]`` or
+    ``[text of a reason, _REASON]``. Only the second form counts here.
     """
     reasons = [(name != _EARLIER, str(name)) for name, digest in digests if digest == _REASON]
     return max(reasons)[1] if reasons else ""

@@ -42,9 +42,10 @@ from quorate.primitives.wire.limits import LOOK_MS
 from quorate.primitives.wire.records import ANSWER_HEADER, LETS_GO, U64, encode_answer
 
 WAITER: Final = struct.Struct(">QHQ")
-"""Session number, slot and sequence of a deferred command."""
+"""Identifies a command that waits for a deferred reply: its session number, slot and sequence number."""
 HOLDER: Final = struct.Struct(">QHQH")
-"""The key of a hold: session number, primitive and partition."""
+"""The key of the row that counts what a session holds in a partition, such as grants and waiting calls:
+session number, primitive and partition."""
 _COUNT: Final = struct.Struct(">I")
 _EVENT_ID_BYTES: Final = EVENT_ID.size
 _FIRST: Final = bytes(2)
@@ -59,7 +60,8 @@ class HostContext(CatalogContext):
     """The ``Context`` through which a group's state machines reach their tables, timers and sessions. It is
     reset for each command, query, timer and end of a session.
 
-    It collects what a command does besides writing rows, which takes effect only if the command succeeds.
+    It collects a command's watch events and its replies to waiting commands. These are sent only if the
+    command succeeds.
     """
 
     __slots__ = (
@@ -94,9 +96,9 @@ class HostContext(CatalogContext):
         self._slots: Final = slots
         self._sessions: Final = sessions
         self._alive = sessions.alive
-        """The live sessions by their number in the slot."""
+        """The live sessions, by the number that the current slot's rows use for them."""
         self.timers = slots.timers
-        """The timers of the slot."""
+        """The table that has the timers of the current command's slot."""
         self.moved: MovedSlot | None = None
         """The current command's slot if it came from another group, otherwise None. For such a slot,
         ``log_time_ms`` is the slot's own time."""
@@ -113,7 +115,7 @@ class HostContext(CatalogContext):
         """The encoded header of the last event's row. It is cached, since the events of a log entry mostly
         have the same header."""
         self._number = 0
-        """The number in the next event id. It is not reused after an undo."""
+        """The index of the next event within the current revision. An index is not reused after an undo."""
         self.instance: Instance | None = None
         self.level = 0
         self.level_carried = 0
@@ -130,7 +132,8 @@ class HostContext(CatalogContext):
         self.holds_closing = False
         """Whether :meth:`hold` was called for a session that is being closed."""
         self.resolved: list[tuple[bytes, bytes]] = []
-        """Deferred replies: waiters with their answers."""
+        """The deferred replies that the current call has given, each as (``WAITER`` of the waiting command,
+        encoded answer)."""
         self.emitted: list[Emitted] = []
         """Emitted events, whose rows are already written."""
         self.draining: list[tuple[int, PrimitiveId, int]] = []
@@ -138,8 +141,9 @@ class HostContext(CatalogContext):
         ended."""
 
     def enter(self, moved: MovedSlot | None) -> None:
-        """Switches the context to the time, timers and sessions of a slot that came from another group. With
-        None, switches back to the group's own. Call it with None before each entry."""
+        """Switches the context to a slot that came from another group. Such a slot brings its own log time,
+        timers and session numbers, because its rows still refer to them. None switches back to those of the
+        group; do that before applying each log entry."""
         self.moved = moved
         if moved is None:
             self.log_time_ms = self.group_time_ms
@@ -152,8 +156,12 @@ class HostContext(CatalogContext):
             self._slots.changed[moved.slot] = None
 
     def begin(self, instance: Instance, session: int, sequence: int) -> None:
-        """Resets the context for the next execution, and sets a savepoint. ``session`` is the session's
-        number in the instance's slot."""
+        """Prepares the context for a call to the state machine of the partition ``instance``, and sets the
+        savepoint for undoing that call.
+
+        ``session`` is the number by which the slot's rows refer to the calling session, and ``sequence`` is
+        the command's sequence number. Both are 0 for a call without a session, such as a timer or a query.
+        """
         self._tables.begin()
         if instance.moved is not self.moved:
             self.enter(instance.moved)
@@ -197,7 +205,8 @@ class HostContext(CatalogContext):
         return (self.instance or self._here).table(number)
 
     def view(self, number: int) -> TableView:
-        """Like ``machine.View.view``. A query that writes fails, and its changes are undone."""
+        """Returns the current partition's table ``number`` for reading; see ``machine.View.view``. A query
+        that writes to the table anyway fails, and its changes are undone."""
         return (self.instance or self._here).table(number)
 
     def alive(self, session: int) -> bool:
@@ -255,17 +264,19 @@ class HostContext(CatalogContext):
         return event_id
 
     def _mark(self) -> None:
-        """Restarts the numbering of events for the current revision, and caches the revision's encoding."""
+        """Prepares for the watch events of a new revision. An event's id is the revision plus a counter, so
+        this resets the counter and caches the revision as bytes."""
         self._marked, self._number = self.revision, 0
         self._stamp = self.revision.to_bytes(8, "big")
 
     def events_numbered(self) -> int:
-        """The number of event ids that this revision has used."""
+        """Returns how many watch events have been given an id at the current revision."""
         return self._number if self.revision == self._marked else 0
 
     def renumber_events(self, numbered: int) -> None:
-        """Resets the count of used event ids after a call was undone. Replicas may have interrupted the call
-        at different points, but must give later events the same ids."""
+        """Sets the counter for the ids of watch events back to ``numbered``, its value before a call that was
+        undone. Replicas may have interrupted the call at different points, but must give later events the
+        same ids."""
         self._number = numbered
 
     def answered(self, code: int, text: bytes) -> bytes:
@@ -361,13 +372,15 @@ class HostContext(CatalogContext):
         return True
 
     def mark_of(self, instance: Instance) -> bytes | None:
-        """Returns the row that marks a partition as being deleted, idle, or held but unused; None if there is
-        no such row. ``layout.Mark`` describes the format."""
+        """Returns a partition's encoded removal status, or None if it has none. The status says that the
+        partition's deletion waits for grants to be released, or that the last check for idleness found it
+        free, or still held. ``layout.Mark`` describes the format."""
         return self._instances.slot_table(instance.key[0], HostTable.MARK).get(instance.target)
 
     def set_mark(self, instance: Instance, mark: bytes | None) -> None:
-        """Stores the row that marks a partition as being deleted, idle, or held but unused (see
-        ``layout.Mark``). Removes the row if ``mark`` is None."""
+        """Stores a partition's encoded removal status, or clears it if ``mark`` is None. The status says that
+        the partition's deletion waits for grants to be released, or that the last check for idleness found it
+        free, or still held. ``layout.Mark`` describes the format."""
         marks = self._instances.slot_table(instance.key[0], HostTable.MARK)
         if mark is None:
             marks.delete(instance.target)
@@ -375,7 +388,8 @@ class HostContext(CatalogContext):
             marks.put(instance.target, mark)
 
     def look_later(self, target: bytes) -> None:
-        """Arms the timer that checks whether a primitive is idle; see ``idling.py``."""
+        """Arms a timer that will check whether the primitive with the encoded address ``target`` is unused
+        and can be removed; see ``idling.py``."""
         self.timers.arm(self.log_time_ms + LOOK_MS, HOST_TARGET, OF_TARGET.pack(HostTimer.IDLE, 0, target))
 
     @property
@@ -437,8 +451,11 @@ class HostContext(CatalogContext):
         config: bytes,
         remains: Sequence[bytes] = (),
     ) -> None:
-        """Creates a partition and calls its state machine's ``opened``. Then calls ``inherit`` for each item
-        of ``remains``, the state that deleted primitives have left to their successors."""
+        """Creates the partition ``key``, and lets its state machine initialize it (``Machine.opened``).
+
+        ``remains`` has encoded state that deleted primitives have left for a new primitive of the same name
+        or type, such as the last id of an id generator. Each item is passed to ``Machine.inherit``.
+        """
         with self._inside(self._instances.open(key, machine, config)):
             machine.opened(self)
             for inherited in remains:
@@ -453,8 +470,9 @@ class HostContext(CatalogContext):
         return self.drain_partition((slot, PrimitiveId(slot, revision), 0))
 
     def drain_partition(self, key: tuple[int, PrimitiveId, int]) -> bool:
-        """Returns whether a session holds something in the partition. If so, marks the partition as draining:
-        it grants nothing more, and is deleted when the last hold ends. See ``draining.py``."""
+        """Returns whether the deletion of the partition ``key`` must wait, because a session holds a grant in
+        it. If so, the partition grants nothing more from now on, and is deleted when the last grant is
+        released. See ``draining.py``."""
         instance = self._instances.find(key)
         if instance is None or self.level < LEVEL_OF_HOLDS:
             return False
@@ -483,7 +501,8 @@ class HostContext(CatalogContext):
 
     def close_partition(self, key: tuple[int, PrimitiveId, int]) -> None:
         """Deletes a partition, if the group has it. Its watches get an event, and its rows are removed later,
-        in bounded steps. An older request to create it has no effect."""
+        in bounded steps. The revision of the deletion is stored, so that a delayed request from before the
+        deletion cannot create the partition again."""
         slot = key[0]
         deleted = self._instances.slot_table(slot, HostTable.DELETED)
         deleted.put(b"", U64.pack(self.revision))

@@ -45,13 +45,14 @@ store."""
 
 
 class _Run:
-    """Answers of consecutive commands at consecutive revisions, all OK without a result."""
+    """A compact form for the stored answers of a session's consecutive commands. All these commands succeeded
+    without a result, at consecutive revisions, so only their range is kept."""
 
     __slots__ = ("first", "last", "revision", "target")
 
     def __init__(self, first: int, last: int, revision: int, target: Target) -> None:
         self.first = first
-        """The sequence of the first command."""
+        """The sequence number of the first command."""
         self.last: Final = last
         self.revision = revision
         """The revision of the first command."""
@@ -88,24 +89,27 @@ class DeduplicationTable:
         self.session: Final = session
         self.slot: Final = slot
         self.last = 0
-        """The sequence of the last applied command."""
+        """The sequence number of the last applied command."""
         self.floor = 0
         """The client has acknowledged all answers up to this sequence number, except for those still stored.
         Invariant: ``floor <= last``."""
         self._single: dict[int, tuple[bytes, Target | None]] = {}
-        """By sequence: the stored answers that are not in runs, or :data:`_WRITTEN`, with the targets of
-        their commands."""
+        """The stored answers that are not part of a :class:`_Run`, by sequence number, each with the
+        partition that its command addressed. A long answer that is only in the store appears as
+        :data:`_WRITTEN`."""
         self._runs: list[_Run] = []
         """The runs of plain OK answers, in ascending order. Invariant: ``floor < run.first <= run.last``."""
         self._in_runs = 0
         """The number of answers in runs: ``sum(run.last - run.first + 1 for run in _runs)``."""
         self.pending: dict[int, Target] = {}
-        """Commands whose reply is deferred."""
+        """The commands that wait for a deferred reply: the partition that each addressed, by sequence
+        number."""
         self._below: dict[int, None] = {}
         """The sequence numbers ``<= floor`` whose answers are still stored. Invariant: each is a key of
         ``_single``."""
         self._saved: dict[int, bool] = {}
-        """The sequences with a row of their own, and whether the row is up to date."""
+        """For each sequence number that has a separate row in the store: whether that row has the command's
+        current answer."""
         self.dirty = False
         self.removed = False
         self.is_loaded = True
@@ -118,7 +122,9 @@ class DeduplicationTable:
         return len(self._single) + self._in_runs
 
     def _answers_of_runs(self) -> dict[int, tuple[bytes, Target | None]]:
-        """Expands the runs of plain OK answers into individual answers, by sequence number."""
+        """Returns the answers that are kept compactly, as ranges of commands that succeeded without a result.
+        The dict maps each sequence number to the encoded answer and the partition that the command
+        addressed."""
         return {
             sequence: (run.at(sequence), run.target)
             for run in self._runs
@@ -126,8 +132,8 @@ class DeduplicationTable:
         }
 
     def _expand_runs(self) -> None:
-        """Replaces the runs of plain OK answers by individual answers, so that a single answer can be
-        changed."""
+        """Converts the compactly stored ranges of OK answers into one entry for each command, so that a
+        single answer can be changed."""
         if self._runs:
             self._single.update(self._answers_of_runs())
             self._runs.clear()
@@ -159,8 +165,9 @@ class DeduplicationTable:
             self._below[sequence] = None
 
     def store_run(self, first: int, count: int, revision: int, target: Target) -> None:
-        """Stores the answers of the next ``count`` commands, which start with the sequence ``first``. All are
-        OK without a result, the first one at ``revision``."""
+        """Stores in compact form that the session's next ``count`` commands, from the sequence number
+        ``first`` on, succeeded without a result. They addressed the partition ``target``, and have
+        consecutive revisions from ``revision`` on."""
         self._runs.append(_Run(first, first + count - 1, revision, target))
         self._in_runs += count
 
@@ -172,7 +179,8 @@ class DeduplicationTable:
             self._saved[sequence] = False
 
     def acknowledge(self, floor: int, exceptions: Collection[int]) -> None:
-        """Drops the stored answers up to ``floor``, except for ``exceptions``. Deferred commands stay.
+        """Drops the stored answers that the client has received: those up to the sequence number ``floor``,
+        except for the sequence numbers in ``exceptions``. Commands that wait for a deferred reply stay.
 
         The exceptions are answers that the client still needs. Without them, one call that waits for a lock
         would keep the answers of all later commands stored.
@@ -202,7 +210,8 @@ class DeduplicationTable:
         """Drops acknowledged answers, up to the sequence number ``floor``, from the compactly stored ranges
         of OK answers.
 
-        If there are ``exceptions``, only expands the ranges into individual answers, for the caller to drop.
+        ``exceptions`` are sequence numbers whose answers the client still needs. If there are any, this
+        method only expands the ranges into individual answers, for the caller to drop.
         """
         if exceptions:
             self._expand_runs()
@@ -250,7 +259,9 @@ class DeduplicationTable:
             self._flush_own(sink, own)
 
     def _flush_own(self, sink: Sink, own: dict[int, tuple[bytes, Target | None]]) -> None:
-        """Writes the rows of long answers and of deferred commands."""
+        """Writes a separate row for each command that waits for a deferred reply, and for each answer that is
+        too long for the table's main row. Deletes such rows that are no longer needed. ``own`` has the long
+        answers with their commands' partitions, by sequence number."""
         saved = self._saved
         prefix = self._own_prefix()
         for sequence in [at for at in saved if at not in own and at not in self.pending]:
@@ -296,7 +307,8 @@ class DeduplicationTable:
             self.load_own(U64.unpack_from(key, len(prefix))[0], value)
 
     def load_own(self, sequence: int, row: bytes) -> None:
-        """Loads the separate row of a long answer or of a deferred command."""
+        """Loads a command that is stored in a separate row, because its answer is too long for the table's
+        main row or its reply is still deferred."""
         self._saved[sequence] = self.load(sequence, row)
         if self._saved[sequence]:
             self._single[sequence] = _WRITTEN, self._single[sequence][1]

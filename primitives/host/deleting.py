@@ -53,7 +53,8 @@ _DONE: Final = 4
 
 
 class Deleting:
-    """Deletes partitions of a group and cleans up after them. ``owned`` has the group's slots."""
+    """Deletes partitions of a group and cleans up after them. ``owned`` maps the slots that the group serves
+    to their epochs."""
 
     __slots__ = (
         "_execution",
@@ -89,8 +90,12 @@ class Deleting:
         Not replicated."""
 
     def delete(self, record: Delete) -> bytes:
-        """Deletes a partition, so that later requests for it get UNKNOWN_PRIMITIVE. The answer CONDITION
-        means that the deletion still waits for holders, and the record must be sent again."""
+        """Deletes the partition that ``record`` names, and returns the encoded answer. Later requests for the
+        partition get the error UNKNOWN_PRIMITIVE.
+
+        The answer has the code CONDITION if sessions must first release their grants in the partition. The
+        record must then be sent again.
+        """
         context = self._execution.context
         slot, primitive, partition = record
         if slot not in self._owned:
@@ -102,8 +107,11 @@ class Deleting:
         return encode_answer(Code.MACHINE_FAILED if code is FAILED else code, context.revision)
 
     def drained(self, instance: Instance) -> None:
-        """Deletes a partition after its last hold has ended. This uses a new revision, because a waiting
-        command may then create the name again, and the revision becomes the new primitive's id."""
+        """Finishes the deletion of a partition after its last grant was released.
+
+        This advances the group's revision. A waiting command may now create a new primitive of the same name,
+        and needs an unused revision for that primitive's id.
+        """
         context = self._execution.context
         slot, primitive, _ = instance.key
         catalog = self._instances.find((slot, CATALOG_ID, 0))
@@ -137,8 +145,9 @@ class Deleting:
         return answer
 
     def _resume(self, catalog: Instance, machine: CatalogMachine, revision: Revision) -> None:
-        """Continues the commands that wait to create the name again. Each has its own savepoint, so a failure
-        concerns only that command."""
+        """Executes the commands that waited for a deletion, in order to create a new primitive of the same
+        name. ``revision`` is the revision at which the deleted primitive was created. If a command fails,
+        only its own changes are undone."""
         run = self._execution.run
         more: Any = True
         while more is True:
@@ -147,8 +156,13 @@ class Deleting:
                 more = run(catalog, 0, 0, machine.resume, revision, (Code.MACHINE_FAILED, FAILED_TEXT))
 
     def timer(self, payload: bytes, is_unnumbered: bool) -> None:
-        """Handles a due timer of a deletion. ``is_unnumbered`` says that the timer cleans up after a user's
-        state machine, so neither it nor its successor uses a revision."""
+        """Handles a due timer of a deletion: removes the next batch of a deleted partition's data, or reminds
+        the leader of a primitive whose partitions are not all deleted. Arms the timer again if work remains.
+
+        ``is_unnumbered`` is true for the cleanup after a user's state machine. Its replicas may have diverged
+        and need different numbers of steps, so these steps must not advance the group's revision or its count
+        of timers.
+        """
         context = self._execution.context
         if payload[0] == HostTimer.DROP:
             following = self._slice(payload)
@@ -191,9 +205,13 @@ class Deleting:
         return None if phase == _DONE else OF_TARGET.pack(HostTimer.DROP, phase, packed) + following
 
     def dismiss(self, key: Target, cursor: bytes) -> bytes | None:
-        """Answers a batch of the commands that wait on the partition ``key``, including those that only wait
-        to hear of its deletion (ATTEND), with UNKNOWN_PRIMITIVE. Returns the cursor for the next batch, or
-        None when all are answered."""
+        """Tells a batch of the commands that wait on the partition ``key`` that it is deleted, by the error
+        UNKNOWN_PRIMITIVE. This includes ATTEND commands, by which holders of grants ask to be told of a
+        deletion.
+
+        ``cursor`` is empty at first. Returns the cursor for the next batch, or None when all commands are
+        answered.
+        """
         first = U64.unpack(cursor)[0] if cursor else 0
         context = self._execution.context
         result = WAITED if context.level >= LEVEL_OF_HOLDS else b""

@@ -38,7 +38,8 @@ _LIMIT: Final = 1
 
 
 class Draining:
-    """Manages the partitions of a group whose deletion waits for their holders."""
+    """Postpones the deletion of a group's partitions until sessions have released their grants in them, such
+    as locks."""
 
     __slots__ = ("_deleting", "_execution", "_instances", "_sessions", "_tables")
 
@@ -60,8 +61,9 @@ class Draining:
         """Executes a command of a client that holds grants in the partition ``key``. Returns the code and the
         encoded answer.
 
-        ATTEND waits until the partition's deletion begins. LET_GO releases the session's grants, so that a
-        pending deletion can finish.
+        ``op`` is one of two operations. ATTEND asks to be notified: its reply is deferred until the
+        partition's deletion begins. LET_GO releases the session's grants, so that a pending deletion can
+        finish.
         """
         context = self._execution.context
         instance = self._instances.find(key)
@@ -108,8 +110,8 @@ class Draining:
         """Releases by force a batch of the grants of the first session that blocks a partition's deletion.
         Returns whether it did.
 
-        This happens only if the client's release is too old to give up grants on request (LET_GO), and the
-        deletion has waited for ``TIMEOUTS_WAITED`` times the session's timeout.
+        This happens only if the client runs a version of Quorate that is too old to give up its grants on
+        request, and the deletion has waited for ``TIMEOUTS_WAITED`` times the session's timeout.
         """
         number = self._keeper(instance)
         session = None if number is None else self._sessions.in_slot(instance.key[0], number)
@@ -139,6 +141,6 @@ class Draining:
 
 
 def _let_go(context: HostContext, instance: Instance, session: int) -> Result:
-    """Releases a batch of a live session's holds, as if the session had ended. Returns CONDITION if more
-    holds may be left."""
+    """Releases a batch of a live session's grants in the partition ``instance``, as if the session had ended.
+    Returns OK if all are released, or the code CONDITION if the call must be repeated."""
     return OK if instance.machine.session_ended(context, session) else (Code.CONDITION, b"")

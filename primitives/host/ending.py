@@ -34,7 +34,8 @@ _ONE: Final = struct.pack(">I", 1)
 
 
 class Ending:
-    """Cleans up after ended sessions."""
+    """Cleans up after ended sessions: passes their grants on to waiting sessions, and removes their stored
+    rows."""
 
     __slots__ = ("_execution", "_instances", "_rows_max", "_sessions", "_slots", "_tables", "_unsent")
 
@@ -81,9 +82,12 @@ class Ending:
         return True
 
     def _holdings(self, number: int, slot: int, left: int) -> int:
-        """Tells each state machine in ``slot`` in which the session held something that the session has
-        ended. ``left`` is the budget in rows. Returns the remaining budget; if that is 0 or less, call this
-        method again."""
+        """Reports the end of the session ``number`` to each state machine in ``slot`` in which it held
+        something, such as a grant or a waiting call.
+
+        ``left`` limits the work, measured in written rows. Returns what remains of that limit; if that is 0
+        or less, call this method again in a later cleanup step.
+        """
         holdings = self._instances.slot_table(slot, HostTable.HOLDING)
         isolates = self._execution.context.level >= LEVEL_OF_INTERRUPTIONS
         start = U64.pack(number)

@@ -55,11 +55,13 @@ class Execution:
         self._histories: Final = histories
         self._sessions: Final = sessions
         self.deferred: list[tuple[int, int, int, bytes]] = []
-        """The deferred replies that the current entry sends: registration, slot, sequence, answer."""
+        """The deferred replies that the current log entry sends, each as (session number in this group, slot,
+        sequence number, encoded answer)."""
 
     def guarded(self, instance: Instance, session: int, sequence: int, method: Any, *args: Any) -> Any:
-        """Calls ``method(context, *args)`` under a savepoint. If it raises or touches too many rows, undoes
-        everything and returns :data:`FAILED`."""
+        """Calls a state machine's ``method(context, *args)`` on the partition ``instance``, and returns its
+        result. If the method raises an exception or touches too many rows, undoes its changes and returns the
+        sentinel :data:`FAILED`."""
         context = self.context
         context.begin(instance, session, sequence)
         reason = ""
@@ -83,8 +85,9 @@ class Execution:
     def apply(
         self, instance: Instance, session: int, sequence: int, op: int, args: list[Any], body: bytes
     ) -> tuple[int, bytes]:
-        """Executes a state machine's command, and returns its code and the encoded answer. This is
-        :meth:`execute`, specialized for its most frequent case."""
+        """Executes the command ``op`` on the partition ``instance``, and returns the status code and the
+        encoded answer. This is a faster form of :meth:`execute` for ``Machine.apply``, the method that is
+        called most often."""
         if instance.is_compared:
             code, answer = self.execute(
                 instance, session, sequence, self._guard.apply, instance, op, args, body
@@ -106,8 +109,9 @@ class Execution:
         return self._concluded(code, answer)
 
     def _unknown(self, machine: Machine, op: int, args: list[Any]) -> Result | None:
-        """Refuses an operation or arguments that need a higher feature level than the entry's, exactly as
-        an older release does. Returns None if the level suffices."""
+        """Returns an error if the operation or its arguments need a higher feature level than that of the
+        current log entry, and otherwise None. The error is exactly what an older release returns, so that
+        replicas of both releases agree."""
         operation = machine.OPERATIONS.commands.get(op)
         if operation is None or operation.level_of(args) <= self.context.level:
             return None
@@ -118,8 +122,9 @@ class Execution:
     def execute(
         self, instance: Instance, session: int, sequence: int, method: Any, *args: Any
     ) -> tuple[int, bytes]:
-        """Executes a method that returns a result. Returns its code and the encoded answer. A refusal undoes
-        everything."""
+        """Calls a state machine's ``method(context, *args)``, which returns a status code and a result.
+        Returns that code and the encoded answer for the client. If the method raises an exception or returns
+        an error code, its changes are undone."""
         context = self.context
         context.begin(instance, session, sequence)
         code, answer = -1, b""
@@ -128,7 +133,7 @@ class Execution:
             answer = context.answered(code, text)
         except (MemoryError, RecursionError):
             raise
-        except Exception:  # as above
+        except Exception:  # The method raised or returned no result; its changes are undone below.
             pass
         return self._concluded(code, answer)
 
@@ -160,7 +165,8 @@ class Execution:
         """Calls a state machine's ``method`` as :meth:`guarded` does, undoing its changes if it fails. Then
         sends the call's events and its replies to waiting commands.
 
-        Does nothing for a state machine that is stopped.
+        Returns the method's result, or :data:`FAILED`. Does nothing and returns None for a user's state
+        machine that was stopped, for example because its replicas diverged.
         """
         if instance.is_compared and self._comparing.is_stopped(instance):
             return None
@@ -174,7 +180,8 @@ class Execution:
         return value
 
     def ask(self, instance: Instance, op: int, args: list[Any], body: bytes, time_ms: int) -> bytes:
-        """Answers a query at the group's log time ``time_ms``, or that of the last entry if it is later."""
+        """Runs a query on the partition ``instance``, and returns the encoded answer. The query sees
+        ``time_ms`` as the group's log time, or the time of the last applied entry if that is later."""
         context = self.context
         context.begin(instance, 0, 0)
         applied_ms = context.log_time_ms

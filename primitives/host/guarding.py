@@ -31,7 +31,9 @@ class CallFailed(Exception):
 
 
 class Guard:
-    """Calls the users' state machines of a group. The caller sets the savepoint, and undoes a failed call."""
+    """Calls a group's user-written state machines, so that a call which raises SystemExit or takes too much
+    CPU time does not harm the node. The caller must set a savepoint before each call, and undo a failed
+    call."""
 
     __slots__ = ("_comparing", "_context", "_group", "_tables")
 
@@ -44,7 +46,8 @@ class Guard:
     def apply(
         self, context: HostContext, instance: Instance, op: int, args: list[Any], body: bytes
     ) -> Result:
-        """Executes a command, unless the state machine is stopped."""
+        """Executes a command of a user's state machine. Returns an error instead if the state machine was
+        stopped, for example because its replicas diverged."""
         if self._comparing.is_stopped(instance):
             return Code.MACHINE_FAILED, self._comparing.objection(instance)
         return self._answer(instance, partial(instance.machine.apply, context, op, args, body), None)
@@ -67,10 +70,14 @@ class Guard:
         return code, text
 
     def _run(self, instance: Instance, function: Any, query: int | None) -> Any:
-        """Runs a call, and turns an exception such as SystemExit into :class:`CallFailed`.
+        """Runs ``function``, a call to a user's state machine, and returns its result. Turns an exception
+        that would stop the node, such as SystemExit, into :class:`CallFailed`. ``query`` is a hash that
+        identifies a query, or None for a call that may write.
 
-        The program around an embedded node may have raised it in a signal handler, and must then get it. A
-        state machine is deterministic, so the exception is its own only if a second run raises it again."""
+        In a node that is embedded in a program, the exception may instead come from that program's signal
+        handler, and must then propagate. To tell the two apart, the call is run again: a state machine is
+        deterministic, so it would raise the same exception.
+        """
         context, watchdog = self._context, WATCHDOG.get()
         value, error = self._attempt(instance, function, query)
         if error is None:
@@ -115,8 +122,9 @@ class Guard:
         raise CallFailed(HALTED_TEXT)
 
     def _rewind(self, instance: Instance, events: int) -> None:
-        """Undoes a call and resets its counts of rows and events, so that the state does not depend on where
-        the call was interrupted."""
+        """Undoes an interrupted call to a user's state machine, so that the state does not depend on where
+        the call was interrupted. Also resets the count of written rows, and sets the counter for event ids
+        back to ``events``."""
         context, failure = self._context, self._tables.failure
         if failure is not None and not isinstance(failure, RowsExceeded):
             raise failure

@@ -71,8 +71,8 @@ _HISTORY_BYTES: Final = 140
 
 
 class HistoryLimits(NamedTuple):
-    """The limits of a partition's history. They affect replicated state, so they must be equal on all
-    nodes."""
+    """The limits on the number, size and age of the past events that a partition keeps for watches. They
+    affect replicated state, so they must be equal on all nodes."""
 
     events_max: int = HISTORY_EVENTS_MAX
     bytes_max: int = HISTORY_BYTES_MAX
@@ -83,14 +83,14 @@ HISTORY_LIMITS: Final = HistoryLimits()
 
 
 class Event(NamedTuple):
-    """A decoded event."""
+    """A change in a partition, as watches report it, decoded from its stored row."""
 
     event_id: bytes
     kind: int
     key: bytes
     value: bytes
     previous: bytes
-    """The event id of the value that it replaced, or empty."""
+    """The id of the earlier event whose value this event replaced, or empty."""
 
 
 def read_event(event_id: bytes, row: bytes) -> Event:
@@ -137,14 +137,14 @@ class History:
         a row only while their value is needed (``KEPT``). All events with ``id > floor`` have a row, with one
         exception: the state machine may have freed values that a single command both set and replaced."""
         self.is_of_user = False
-        """Whether it belongs to a user's state machine, whose replicas may have different events."""
+        """Whether the history belongs to a user's state machine, whose replicas may have different events."""
         self.count = self.bytes = self.armed = 0
         if meta is not None:
             self.floor, self.count, self.bytes, self.armed = _META.unpack(meta)
         self.dirty = False
-        """Whether the totals changed since the last flush."""
+        """Whether the history's summary row (see :meth:`meta`) has changed since the last flush."""
         self.gone = False
-        """Whether it was removed with its partition."""
+        """Whether the history was removed because its partition was deleted."""
         self.is_kept = False
         """Whether automatic trimming is off, because the state machine itself decides which events to remove.
         It is set when the state machine first uses this object."""
@@ -206,10 +206,12 @@ class Histories:
         """The feature level of the current entry."""
         self.watched: set[bytes] = set()
         self.collected: list[tuple[bytes, bytes, bytes]] = []
-        """Target, event id and row of each event of the current entry in a watched partition."""
+        """The current log entry's events in watched partitions, each as (encoded address of the partition,
+        event id, encoded event)."""
 
     def of(self, key: Target, target: bytes) -> History:
-        """Returns the history of a partition, the same object until :meth:`forget`."""
+        """Returns the stored watch events of the partition ``key``. ``target`` is the same key, encoded as
+        bytes. The returned object is cached until :meth:`forget`."""
         history = self._kept.get(target)
         if history is None:
             prefix = history_prefix(*key)
@@ -219,8 +221,9 @@ class Histories:
         return history
 
     def commit(self, emitted: list[Emitted], timers: Timers, log_time_ms: int) -> None:
-        """Commits the events of a successful command, and empties the list. ``timers`` and ``log_time_ms``
-        are those of its slot."""
+        """Publishes the watch events that a successful command has ``emitted``, and empties that list. Adds
+        the events to their histories' totals, queues them for watches, and arms the timers that remove old
+        events. ``timers`` and ``log_time_ms`` belong to the command's slot."""
         watched = self.watched
         for history, event_id, row in emitted:
             history.count = count = history.count + 1
@@ -247,8 +250,12 @@ class Histories:
             history.armed |= kind
 
     def release(self, history: History, event_id: bytes) -> None:
-        """Declares that an event's value is no longer in use, so that its row is removed when the history is
-        trimmed, or now if trimming has passed it. See ``machine.Context.release``."""
+        """Allows the row of a watch event to be removed. A primitive such as a map stores a value only in the
+        event that wrote it, so that row is kept for as long as the value is needed.
+
+        The row is deleted now if the event is already too old for the history, and otherwise when it becomes
+        so. See ``machine.Context.release``.
+        """
         if event_id <= history.floor:
             history.table.delete(event_id)
             return
@@ -259,21 +266,29 @@ class Histories:
     def forget_until(
         self, target: bytes, timers: Timers, until: bytes, log_time_ms: int, *, keeps_last: bool = False
     ) -> None:
-        """Arms a timer that removes the events up to the revision ``until``, which is encoded as 8 bytes.
-        With ``keeps_last``, the events of that revision itself stay, but the old values that they replaced
-        are removed."""
+        """Arms a timer that removes a partition's stored watch events up to the revision ``until``, which is
+        encoded as 8 bytes. ``target`` is the partition's encoded address. With ``keeps_last``, the events of
+        that revision itself stay, but the old values that they replaced are removed."""
         self._arm_requested_trim(target, timers, _BEFORE if keeps_last else _ASKED, until, log_time_ms)
 
     def _arm_requested_trim(
         self, target: bytes, timers: Timers, kind: int, position: bytes, log_time_ms: int
     ) -> None:
-        """Arms the timer for the next step of a trimming that the state machine has requested."""
+        """Arms the timer for the next step of removing old events at a state machine's request. ``target`` is
+        the partition's encoded address. The timer passes ``kind`` and ``position``, an encoded revision or
+        event id, to :meth:`trim`."""
         timers.arm(log_time_ms, HOST_TARGET, bytes((HostTimer.TRIM, kind)) + target + position)
 
     def trim(self, history: History, timers: Timers, kind: int, log_time_ms: int, until: bytes = b"") -> None:
-        """Handles a due trimming timer: removes a batch of the oldest events, and arms the next timer. If the
-        state machine requested the trimming, ``until`` is the position from the timer's payload; see
-        ``_ASKED``, ``_BEFORE`` and ``_REPLACED``."""
+        """Handles a due timer that removes a batch of a partition's oldest watch events, and arms the next
+        timer.
+
+        If ``until`` is empty, events are removed while the history exceeds its limits on count, size or age.
+        Otherwise the state machine has asked for the removal, and ``until`` is an encoded revision. ``kind``
+        then says what to remove: the events up to that revision (``_ASKED``), the events before it
+        (``_BEFORE``), or the old values that its events overwrote (``_REPLACED``). In the last case,
+        ``until`` may also be the id of the event to continue after.
+        """
         if kind == _REPLACED:
             self._free_replaced(history, timers, until, log_time_ms)
             return
@@ -320,9 +335,12 @@ class Histories:
         self.drop(history, outdated, gone, kept)
 
     def _free_replaced(self, history: History, timers: Timers, after: bytes, log_time_ms: int) -> None:
-        """Removes a batch of the old values that the events of one revision replaced, and the events'
-        references to them. ``after`` is that revision, or the id of the last event processed. All events of
-        earlier revisions must have been trimmed."""
+        """Frees a batch of the old values that the writes of one revision overwrote. The watch events of
+        these writes stay, but no longer refer to a previous value.
+
+        ``after`` is the encoded revision at first, and later the id of the last event processed. All events
+        of earlier revisions must have been removed from the history.
+        """
         table, revision = history.table, after[:8]
         # The history may have been trimmed further meanwhile.
         rows = list(islice(table.appended(max(after, history.floor)), self._slice))
@@ -354,8 +372,9 @@ class Histories:
         """Deletes the rows of the events with the ids in ``outdated`` and ``gone`` from a partition's
         history.
 
-        The ids in ``outdated`` may lie anywhere. The ids in ``gone`` may be deleted as one key range, so
-        ``kept`` must have every other row in that range, to be written back.
+        The ids in ``outdated`` are scattered, and are deleted one by one. The ids in ``gone`` are close
+        together, and may be deleted as one key range, which is cheaper. So ``kept`` must have every other row
+        in that range, by event id, to be written back.
         """
         deleted_singly = gone
         if len(gone) >= SWEPT_MIN:

@@ -37,7 +37,8 @@ _REMOVE: Final = 1
 
 
 class Idling:
-    """Handles the timers that remove the idle primitives of a group."""
+    """Handles the timers that automatically remove a group's unused locks and elections, which would
+    otherwise pile up."""
 
     __slots__ = ("_execution", "_instances", "_slots", "_tables")
 
@@ -92,16 +93,18 @@ class Idling:
             context.timers.arm(context.log_time_ms, HOST_TARGET, drop_payload(instance.target))
 
     def begin_survey(self) -> None:
-        """Starts a scan that arms idle checks for the primitives that were created before the feature level
-        had such checks."""
+        """Starts a scan of the group's existing primitives, to give each lock and election the timer that
+        checks whether it is unused and can be removed. This runs once, when an upgrade reaches the feature
+        level that introduced these timers."""
         context = self._execution.context
         self._tables.begin()
         if next(context.group_names().scan(), None) is not None:
             self._slots.timers.arm(context.group_time_ms, HOST_TARGET, bytes((HostTimer.SURVEY,)))
 
     def survey(self, start: bytes) -> None:
-        """Arms idle checks for the next batch of the group's names, from ``start`` on. It does no harm if a
-        primitive already has such a timer."""
+        """Scans the next batch of the group's primitives, from the name ``start`` on. Gives each lock and
+        election a timer that checks whether it is unused and can be removed. It does no harm if a primitive
+        already has such a timer."""
         context = self._execution.context
         names = list(islice(context.group_names().scan(start), NAMES_A_SLICE))
         following = b""

@@ -33,8 +33,8 @@ class Inspection:
         self._instances: Final = instances
 
     def sessions_of(self, session_id: bytes) -> list[int]:
-        """Returns the numbers of the live sessions with that id: more than one if some came with slots from
-        other groups."""
+        """Returns the session numbers under which this group knows the live session ``session_id``. There can
+        be several, because a slot that moves here brings its own entry for each session that used it."""
         return [session.number for session in self._sessions.of(session_id)]
 
     def sessions_behind(self, number: int) -> Iterator[int]:
@@ -42,7 +42,8 @@ class Inspection:
         return (session_number for session_number in self._sessions.alive if session_number > number)
 
     def holdings(self, number: int, rows_max: int) -> int:
-        """Returns how many holds a live session has, counted in at most ``rows_max`` partitions."""
+        """Returns how many things the live session ``number`` holds, such as locks, claimed tasks and places
+        in waiting lines. At most ``rows_max`` partitions are counted."""
         session = self._sessions.alive.get(number)
         if session is None:
             return 0
@@ -63,8 +64,9 @@ class Inspection:
         return sum([target[2] < ATTENDED for dedup in dedups for target in dedup.pending.values()])
 
     def held(self, numbers: Iterable[int], start: bytes, ids_max: int) -> tuple[list[bytes], bytes | None]:
-        """Returns a page of the ids of primitives in which these live sessions hold something or wait. Also
-        returns the ``start`` of the next page, or None. Only the last page has fewer than ``ids_max``."""
+        """Returns up to ``ids_max`` encoded ids of primitives in which the live sessions with these
+        ``numbers`` wait or hold something, such as a lock. Also returns the cursor to pass as ``start`` for
+        the next page, or None at the end. Only the last page has fewer than ``ids_max`` ids."""
         alive = self._sessions.alive
         # The order is that of the rows, which stay as they are when a slot joins another registration.
         places = [(slot, dedup.session) for number in numbers for slot, dedup in alive[number].dedups.items()]
@@ -82,7 +84,8 @@ class Inspection:
         return list(primitive_ids), None
 
     def count_names(self, names_max: int) -> tuple[int, bool]:
-        """Returns the number of names in the group, up to ``names_max``, and whether there are more."""
+        """Returns the number of primitives' names in the group, up to ``names_max``, and whether there are
+        more."""
         catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))
         if catalog is None:
             return 0, False
@@ -93,8 +96,9 @@ class Inspection:
     def count_namespaces(
         self, start: bytes, names_max: int, namespaces_max: int
     ) -> tuple[dict[str, int], bytes | None]:
-        """Counts a page of the group's names from the key ``start`` on, by namespace. Also returns the key at
-        which the next page starts, or None."""
+        """Counts the group's primitives by namespace, one page at a time. The page begins at the cursor
+        ``start``, and ends after ``names_max`` names or ``namespaces_max`` namespaces. Returns the counts and
+        the next page's cursor, which is None at the end."""
         counted: dict[str, int] = {}
         catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))
         if catalog is None:
@@ -110,8 +114,8 @@ class Inspection:
         return counted, None
 
     def waited_for(self, waiting: Iterable[tuple[int, int]], rows_max: int) -> list[Target]:
-        """Returns the partitions in which sessions hold something or wait. ``waiting``: numbers of sessions,
-        each with a slot in which a command of it waits."""
+        """Returns up to ``rows_max`` partitions in which sessions wait or hold something, such as a lock.
+        ``waiting`` says where to search, as pairs of a session number and a slot."""
         partitions: dict[Target, None] = {}
         for number, slot in waiting:
             session = self._sessions.alive.get(number)
@@ -127,8 +131,8 @@ class Inspection:
         return list(partitions)
 
     def awaited(self, calls: Iterable[tuple[int, int, int]]) -> Iterator[PrimitiveId]:
-        """Iterates over the primitives for which commands wait. ``calls``: for each command the number of its
-        session, its slot and its sequence."""
+        """Yields the id of the primitive on which each of the ``calls`` waits for a deferred reply. A call is
+        given as (session number, slot, sequence number). Calls that do not wait are skipped."""
         for number, slot, sequence in calls:
             session = self._sessions.alive.get(number)
             dedup = None if session is None else session.dedups.get(slot)
@@ -137,7 +141,8 @@ class Inspection:
                 yield target[1]
 
     def held_by(self, session_id: bytes, rows_max: int) -> list[Target]:
-        """Returns the partitions in which the sessions with that id hold something or wait."""
+        """Returns up to ``rows_max`` partitions in which the session ``session_id`` waits or holds something,
+        such as a lock."""
         sessions = self._sessions.of(session_id)
         places = ((session.number, slot) for session in sessions for slot in session.dedups)
         return self.waited_for(places, rows_max)

@@ -49,19 +49,20 @@ class Instance:
     ) -> None:
         self._tables: Final = tables
         self._numbered: Final[list[BufferedTable | None]] = []
-        """Its tables by number; None for those not used yet."""
+        """The partition's tables by number; None for a table that was not used yet."""
         self.key: Final = key
         """Slot, primitive and partition."""
         self.machine: Final = machine
         self.is_compared: Final = digests is not None
-        """Whether a user wrote its class, so that its replicas are compared; see ``comparing.py``."""
+        """Whether a user wrote the state machine, so that its replicas are checked for divergence; see
+        ``comparing.py``."""
         self._digests: Final = digests
         self.type: Final = type
         self.config: Final = config
         slot, primitive, partition = key
         self.target: Final = TARGET.pack(slot, primitive[0], primitive[1], partition)
         self.history: History | None = None
-        """Its history, or None if it was not used yet."""
+        """The partition's stored watch events, or None if the state machine has not accessed them yet."""
         self.moved: Final = moved
         """The state of the partition's slot if the slot came from another group, otherwise None."""
 
@@ -72,17 +73,20 @@ class Instance:
         return None if self._digests is None else self._digests.get(self.target)
 
     def set_digest(self, row: bytes) -> None:
-        """Stores the digest row of a user's state machine. Does nothing for built-in types."""
+        """Stores the row with the running hash by which the replicas of a user's state machine are checked
+        for divergence. Does nothing for built-in types."""
         if self._digests is not None:
             self._digests.put(self.target, row)
 
     def drop_digest(self) -> None:
-        """Removes the digest row of a user's state machine. Does nothing for built-in types."""
+        """Removes the row with the running hash by which the replicas of a user's state machine are checked
+        for divergence. Does nothing for built-in types."""
         if self._digests is not None:
             self._digests.delete(self.target)
 
     def table(self, number: int) -> BufferedTable:
-        """Returns the table ``number``, 0 to 255. Raises ``struct.error`` for others."""
+        """Returns one of the key-value tables in which the partition's state machine keeps its data. Raises
+        ``struct.error`` unless ``number`` is from 0 to 255."""
         numbered = self._numbered
         if 0 <= number < len(numbered):
             table = numbered[number]
@@ -109,7 +113,8 @@ class Instances:
         self._machines: Final = machines
         self._found: dict[Target, Instance] = {}
         self._last: Instance | None = None
-        """The last one found: consecutive commands mostly go to the same instance."""
+        """The instance that :meth:`find` returned last. Consecutive commands mostly go to the same
+        instance."""
         self._slots: dict[tuple[int, int], BufferedTable] = {}
         self.has_compared = False
         """Whether an instance of a user's state machine has been loaded or created since the group was
@@ -130,8 +135,9 @@ class Instances:
         return self._machines.get(type)
 
     def find(self, key: Target) -> Instance | None:
-        """Returns the instance of (slot, primitive, partition), or None if the group does not have it. The
-        catalogs and the instance for internal records always exist."""
+        """Returns the partition whose ``key`` is (slot, primitive id, partition number), or None if the group
+        does not have it. Catalogs, and the state machine for the cluster's own metadata, exist without being
+        created."""
         last = self._last
         if last is not None:
             last_key = last.key
@@ -201,7 +207,8 @@ class Instances:
         self._last = None
 
     def forget(self) -> None:
-        """Drops all instances and the tables of slots from memory. Call it after a flush."""
+        """Drops all cached partition objects, and the slots' cached bookkeeping tables, from memory. Call it
+        after a flush."""
         self._found.clear()
         self._slots.clear()
         self._last = None

@@ -14,18 +14,21 @@ from quorate.primitives.wire.ids import GROUP_SLOT, PrimitiveId, Revision, SlotI
 
 HOST_ID: Final = PrimitiveId(GROUP_SLOT, Revision(1))
 INTERNAL_ID: Final = PrimitiveId(GROUP_SLOT, Revision(0))
-"""The instance for internal records."""
+"""The reserved primitive id of the state machine that applies the cluster's own (INTERNAL) records."""
 
 TARGET: Final = struct.Struct(">HHQH")
-"""Slot, primitive and partition of an instance."""
+"""The encoded address of a partition: its slot, its primitive's id (slot and revision) and its partition
+number."""
 PREFIX: Final = struct.Struct(">HHQHB")
 """The layout of a table's key prefix: slot, primitive, partition and table number."""
 
 
 HOST_TARGET: Final = TARGET.pack(GROUP_SLOT, HOST_ID[0], HOST_ID[1], 0)
-"""The target of the host's own timers."""
+"""The address that housekeeping timers have in place of a partition's, since they belong to no state
+machine."""
 GROUP_NAMES: Final = 3
-"""The table with the names of all slots, in the group's catalog under ``GROUP_SLOT``."""
+"""The number of the table that lists the primitives' names from all of a group's slots. It belongs to the
+catalog under ``GROUP_SLOT``."""
 
 
 class HostTimer:
@@ -45,8 +48,9 @@ class HostTimer:
 
 
 class Mark:
-    """The states with which a partition can be marked for deletion or idle checks. The state is the first
-    byte of a row in ``HostTable.MARK``. Never renumber."""
+    """The removal statuses that a partition can have: its deletion waits for grants to be released, or a
+    check for unused primitives has found it held, or free. The status is stored as the first byte of a row in
+    ``HostTable.MARK``, so never renumber these values."""
 
     DRAINING: Final = 0
     """The partition's deletion waits for its holders. The log time at which it began follows."""
@@ -65,7 +69,8 @@ OF_TARGET: Final = struct.Struct(">BB14s")
 """The payload of a host's timer for one partition: the ``HostTimer`` kind, the phase of the work (from 0) and
 the partition's ``TARGET``. A cursor may follow."""
 DELETION: Final = struct.Struct(">BHQH")
-"""The timer's kind, and slot, revision and number of partitions of the deleted primitive."""
+"""The payload of the timer that reminds the leader of an unfinished deletion: the ``HostTimer`` kind, the
+primitive's id (slot and revision) and its number of partitions."""
 
 
 def target_of(packed: bytes) -> tuple[int, PrimitiveId, int]:
@@ -81,16 +86,22 @@ def drop_payload(target: bytes) -> bytes:
 
 
 def deletion_payload(slot: int, revision: int, partitions: int) -> bytes:
-    """Returns the payload of the timer that has the leader continue a deletion."""
+    """Returns the payload of the timer that reminds the leader to go on deleting a primitive's partitions,
+    which may be in other groups. ``slot`` and ``revision`` are the primitive's id, and ``partitions`` is its
+    number of partitions."""
     return DELETION.pack(HostTimer.DELETION, slot, revision, partitions)
 
 
 class HostTable:
-    """The numbers of a group's bookkeeping tables, which belong to no primitive. Never renumber. The first
-    five and ``FROZEN`` to ``CLAIMED`` are under ``GROUP_SLOT``, the others under each slot."""
+    """The numbers of a group's bookkeeping tables, which belong to no primitive. Never renumber.
+
+    The tables 0 to 4 and 11 to 14 describe the whole group, and are stored under the pseudo-slot
+    ``GROUP_SLOT``. The other tables exist once for each slot, and move with it.
+    """
 
     META: Final = 0
-    """One row: revision, log time, number of timers made, ownership version."""
+    """One row: revision, log time, number of timers made, and a version that rises when the group gains or
+    loses slots."""
     OWNED: Final = 1
     """By slot: its epoch, if the group owns it or owned it before; see ``slots.py``."""
     SESSION: Final = 2
@@ -107,7 +118,8 @@ class HostTable:
     ANSWER: Final = 7
     """By session number and sequence: a long answer, or a deferred command."""
     HOLDING: Final = 8
-    """By session number, primitive and partition: the number of holds."""
+    """By session number, primitive and partition: how many things the session holds there, such as grants and
+    waiting calls."""
     DELETED: Final = 9
     """One row: the revision of the last deletion in the slot."""
     HISTORY: Final = 10
@@ -132,8 +144,8 @@ class HostTable:
 
 
 def timer_slot(row: bytes) -> int:
-    """Returns the slot that a timer belongs to, or ``GROUP_SLOT``, from its row: the encoded address of its
-    partition, followed by the payload."""
+    """Returns the slot that a stored timer belongs to, or ``GROUP_SLOT`` if the timer concerns the whole
+    group. ``row`` is the encoded address of the timer's partition, followed by the payload."""
     if not row.startswith(HOST_TARGET):
         return row[0] << 8 | row[1]
     kind = row[TARGET.size]
@@ -152,8 +164,8 @@ def table_prefix(slot: int, primitive: PrimitiveId, partition: int, table: int) 
 
 
 def host_prefix(slot: int, table: int) -> bytes:
-    """Returns the prefix of all keys in a bookkeeping table (see :class:`HostTable`), under ``slot`` or
-    ``GROUP_SLOT``."""
+    """Returns the prefix of all keys in a bookkeeping table (see :class:`HostTable`). ``slot`` is the table's
+    slot, or ``GROUP_SLOT`` for a table of the whole group."""
     return PREFIX.pack(slot, HOST_ID[0], HOST_ID[1], 0, table)
 
 

@@ -24,8 +24,12 @@ class Levels:
     def __init__(
         self, cluster: int = LEVEL, former: int = LEVEL, is_raised: Callable[[int], object] | None = None
     ) -> None:
-        """``is_raised`` is called with each new level, before anything that needs it is stored. Without a
-        cluster, as in tests of state machines, everything has the highest level."""
+        """``cluster`` is the cluster's feature level. ``former`` is the level at which to apply log entries
+        of old releases, which carry no level. Both default to the highest level, for use without a cluster,
+        as in tests of state machines.
+
+        The callback ``is_raised`` gets each new level, before any data that needs this level is stored.
+        """
         self.cluster = cluster
         """The cluster's level, as far as this node knows."""
         self.former = former
@@ -40,8 +44,8 @@ class Levels:
         return self.cluster if self.cluster >= LEVEL_OF_ENTRIES else 0
 
     def follow(self, cluster: int, former: int) -> None:
-        """Adopts the feature levels recorded in group 0: the cluster's level, and the level for entries that
-        carry none."""
+        """Adopts the feature levels recorded in group 0. ``cluster`` is the cluster's level, and ``former``
+        is the level at which to apply log entries of old releases, which carry no level."""
         self.heard(cluster)
         self.former = former
         self.is_final = cluster >= LEVEL_OF_ENTRIES - 1

@@ -41,12 +41,14 @@ from quorate.primitives.wire.together import SEPARATOR
 
 
 class _Create(Operation):
-    """The catalog's CREATE: its body is the configuration of the type that the arguments name."""
+    """Describes and validates the catalog command that creates a primitive. The command's body is the
+    primitive's configuration, whose valid form depends on the type named in the arguments."""
 
     __slots__ = ()
 
     def check_body(self, args: list[Any], body: bytes) -> None:
-        """Refuses partitions and configurations that the type cannot have."""
+        """Raises :class:`Refused` if the type of the new primitive does not allow the requested number of
+        partitions, or the configuration in ``body``."""
         super().check_body(args, body)
         type_, partitions = args[2], args[3]
         described = OPERATIONS.get(type_)
@@ -263,7 +265,8 @@ _QUERIES: Final = {
 
 
 def command(type: int, op: int) -> Operation:
-    """The command ``op`` of a type; raises :class:`Refused` if there is none."""
+    """Returns the description of the command with the operation code ``op`` for a type of primitive. Raises
+    :class:`Refused` if there is no such command."""
     operation = _COMMANDS.get(type << 8 | op)
     if operation is None:
         raise _unknown("command", type, op)
@@ -271,7 +274,8 @@ def command(type: int, op: int) -> Operation:
 
 
 def query(type: int, op: int) -> Operation:
-    """The query ``op`` of a type; raises :class:`Refused` if there is none."""
+    """Returns the description of the query with the operation code ``op`` for a type of primitive. Raises
+    :class:`Refused` if there is no such query."""
     operation = _QUERIES.get(type << 8 | op)
     if operation is None:
         raise _unknown("query", type, op)
@@ -292,7 +296,8 @@ def check_level(level: int, type: int, op: int, args: list[Any]) -> None:
 
 
 def upgrade_needed(what: str, needed: int, level: int) -> Refused:
-    """The refusal of something that needs a higher level than ``level``, the cluster's."""
+    """Builds the error which says that the feature ``what`` needs the feature level ``needed``, whereas the
+    cluster has only ``level``."""
     text = (
         f"{what} needs level {needed} for this, and the cluster has level {level}: "
         "upgrade all nodes, then run `quorate cluster upgrade`"
@@ -316,8 +321,8 @@ def _level_of(type: int, op: int, args: list[Any]) -> int:
 
 
 def _lies_together(args: list[Any]) -> bool:
-    """Whether a catalog command's name contains a key that places it in one slot with other names. The
-    arguments may be malformed."""
+    """Whether the arguments of a catalog command name a co-located primitive, as opened with
+    ``client.together(key)``. Malformed arguments raise no error."""
     return len(args) > 1 and type(args[1]) is str and SEPARATOR in args[1]
 
 

@@ -54,11 +54,12 @@ from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEO
 from quorate.primitives.wire.records import U16, U64, Command, CommandBatch, Register
 
 ENDED_COUNT_KEPT_MS: Final = 600_000
-"""How long a group remembers the count of an ended session, in log time. So a repeated or delayed
-registration does not revive it."""
+"""How long a group remembers the registration counter of an ended session, in log time, so that a repeated or
+delayed REGISTER does not revive the session."""
 
 SESSION_HEAD: Final = struct.Struct(">B16sII")
-"""State, id, count and timeout; the session's slots follow, in the order of first use."""
+"""The header of a stored session: its state, id, registration counter and timeout. The session's slots
+follow, in the order of first use."""
 ENDED: Final = 0
 ALIVE: Final = 1
 CLOSING: Final = 2
@@ -69,16 +70,17 @@ _TRAVELS: Final = struct.Struct(">BQH")
 """The header of the longer format of a session's row: ``is_inherited``, ``left_at`` and the number of
 ``barred`` slots. These slots follow."""
 NUMBERED: Final = struct.Struct(">HQQ")
-"""A slot, the session's number there, and its incarnation."""
+"""A slot, the number by which that slot's rows refer to a session, and the number by which the client refers
+to its deduplication table there (the incarnation)."""
 _ENDED_COUNT: Final = struct.Struct(">IQ")
-"""The count and the number of an ended session."""
+"""The registration counter and the session number of an ended session."""
 
 
 class SessionInfo(NamedTuple):
     """A live session."""
 
     number: int
-    """The revision at which it registered with the group."""
+    """The session number: the revision at which the session registered with the group."""
     session_id: bytes
     timeout_ms: int
 
@@ -107,9 +109,9 @@ class Session:
         self.info: Final = SessionInfo(number, session_id, timeout_ms)
         self.alive = True
         self.closing = False
-        """Whether an administrator has closed it: it lives until its lease expires."""
+        """Whether an administrator has closed the session. It then lives on until its lease expires."""
         self.dedups: dict[int, DeduplicationTable] = {}
-        """Its deduplication tables by slot, in the order of first use."""
+        """The session's deduplication tables by slot, in the order of first use."""
         self.is_inherited = False
         """True if this session is not the client's current registration with the group. Either it came with
         slots from another group, or a newer registration replaced it while it was closing."""
@@ -126,7 +128,8 @@ class Session:
         would wrongly assume that the confirmation covers the moved slot."""
 
     def row(self) -> bytes:
-        """Encodes the session's row."""
+        """Encodes the session for the store: its state, id, registration counter, timeout and the slots that
+        it uses."""
         state = (CLOSING if self.closing else ALIVE) if self.alive else ENDED
         if self.is_inherited or self.incarnations or self.barred or self.left_at:
             head = SESSION_HEAD.pack(state | _TRAVELLED, self.id, self.count, self.info.timeout_ms)
@@ -156,12 +159,13 @@ class SlotSessions:
         """The revision at which the slot arrived in this group. A session with ``number > since`` uses its
         own number in the slot, since no row that arrived can have that number."""
         self.alive: dict[int, Session] = {}
-        """The live sessions by number in the slot."""
+        """The live sessions, by the number that the slot's rows use for them."""
         self.clients: dict[tuple[int, bytes], Session] = {}
         """The live sessions as clients identify them: by incarnation and session id."""
 
     def add(self, slot: int, number: int, session: Session) -> None:
-        """Adds a live session."""
+        """Adds a live session to this index of a moved slot's sessions. ``number`` is the number by which the
+        slot's rows refer to the session."""
         self.alive[number] = session
         incarnation = session.incarnations[slot]
         if incarnation:
@@ -213,7 +217,7 @@ class SessionTable:
         self.moved: Final = moved
         """The sessions in slots that came from another group, by slot."""
         self._by_id: dict[bytes, Session] = {}
-        """The live sessions that clients registered here."""
+        """The live sessions that clients registered directly with this group, by session id."""
         self._dirty: dict[int, Session] = {}
         self._dirty_dedups: list[DeduplicationTable] = []
         self._gone: list[int] = []
@@ -254,14 +258,19 @@ class SessionTable:
             self.attach(session, dedup, incarnation)
 
     def stored_dedup(self, number: int, slot: int) -> DeduplicationTable:
-        """Returns a lazily loaded deduplication table for the session that has ``number`` in a moved slot."""
+        """Returns a session's deduplication table in ``slot``, without reading its content from the store
+        yet. ``number`` is the number by which the slot's rows refer to the session."""
         dedup = DeduplicationTable(self._rows, number, slot)
         dedup.is_loaded = False
         return dedup
 
     def attach(self, session: Session, dedup: DeduplicationTable, incarnation: int) -> None:
-        """Makes ``dedup`` the session's deduplication table in that table's slot. ``incarnation`` is the
-        number by which the client identifies its series of commands there."""
+        """Makes ``dedup`` the session's deduplication table in that table's slot.
+
+        ``incarnation`` is the number by which the client refers to this table. It distinguishes the table
+        from the client's earlier tables in the slot, whose sequence numbers also began at 1. With 0, the
+        client cannot find the table.
+        """
         slot = dedup.slot
         session.dedups[slot] = dedup
         moved = self.moved.get(slot)
@@ -274,7 +283,8 @@ class SessionTable:
 
     def pass_row(self, slot: int, previous: Session, session: Session, incarnation: int) -> None:
         """Transfers the deduplication table in a moved slot from the live session ``previous`` to
-        ``session``. All holds and waiting calls in that slot go with the table."""
+        ``session``. All grants and waiting calls in that slot go with the table. ``incarnation`` is the
+        number by which the client refers to the table from now on, or 0 to hide the table from the client."""
         self.moved[slot].remove(slot, previous)
         del previous.incarnations[slot]
         self.attach(session, previous.dedups.pop(slot), incarnation)
@@ -282,36 +292,40 @@ class SessionTable:
         self.touch_session(session)
 
     def inherit(self, session: Session) -> None:
-        """Adds a session that only carries a client's state in moved slots, and is not the session that the
-        client has registered with this group."""
+        """Adds a session that is not the client's current registration with this group. Usually it has
+        arrived with slots from another group, and keeps the client's grants and deduplication tables in these
+        slots until the client claims them or the lease expires."""
         session.is_inherited = True
         (self.alive if session.alive else self.ending)[session.number] = session
         self._dirty[session.number] = session
 
     def touch_session(self, session: Session) -> None:
-        """Marks a session's row for the next flush."""
+        """Marks a session as changed, so that the next flush writes it."""
         self._dirty[session.number] = session
 
     def in_slot(self, slot: int, number: int) -> Session | None:
-        """Returns the live session with that number in the slot, or None."""
+        """Returns the live session that the rows of ``slot`` refer to as ``number``, or None. In a slot that
+        has moved here, that number may have been assigned by the previous group."""
         moved = self.moved.get(slot)
         return self.alive.get(number) if moved is None else _with_dedup(moved.alive.get(number), slot)
 
     def ended_in(self, slot: int) -> list[int]:
-        """Returns the ended sessions whose holds in ``slot`` may not be cleaned up yet, as the numbers that
-        they have in that slot, in ascending order."""
+        """Returns the ended sessions whose grants and waiting calls in ``slot`` may not be cleaned up yet.
+        They are given as the session numbers that the slot's rows use, in ascending order."""
         dedups = [session.dedups.get(slot) for session in self.ending.values()]
         return sorted([dedup.session for dedup in dedups if dedup is not None])
 
     def of_client(self, slot: int, session_id: bytes, number: int) -> Session | None:
-        """Returns the live session for which a client uses ``number`` in a slot, or None."""
+        """Returns the live session that a client's request for ``slot`` names by ``session_id`` and the
+        session number ``number``, or None. If the slot has moved here, the client may still use the number
+        that the previous group assigned."""
         own = self.alive.get(number)
         # The group never sends a client an inherited session's number, so a match is a coincidence.
         if own is not None and (own.id != session_id or own.is_inherited):
             own = None
         if own is not None and slot in own.dedups:
             return _with_dedup(own, slot)
-        # The row may have come with the slot, and not have joined. Then the number is that of another group.
+        # If the slot has moved here and the client has sent no JOIN yet, it uses the old group's number.
         moved = self.moved.get(slot)
         session = None if moved is None else moved.clients.get((number, session_id))
         if session is not None:
@@ -326,9 +340,9 @@ class SessionTable:
         return dedup is not None and sequence <= dedup.last
 
     def registration(self, command: Command | CommandBatch) -> int:
-        """Returns the number of the registration here that a command belongs to, or 0. It differs from the
-        number in the command if the slot came from another group. Deferred replies, ended sessions and leases
-        have this number."""
+        """Returns this group's number for the live session that sent ``command``, or 0 if there is no such
+        session. The command itself may carry the session number from another group, if its slot has moved
+        here. Leases, deferred replies and reports of ended sessions all use the returned number."""
         session = self.of_client(command.slot, command.session_id, command.number)
         return 0 if session is None else session.number
 
@@ -374,8 +388,8 @@ class SessionTable:
         return Registration(Code.OK, revision, present)
 
     def of(self, session_id: bytes) -> list[Session]:
-        """Returns the live sessions with that id: the one that the client registered here, and those that
-        came with slots from other groups."""
+        """Returns all live sessions with this id. Besides the session that the client registered with this
+        group, there can be sessions that arrived with slots from other groups."""
         if self.moved:
             return [session for session in self.alive.values() if session.id == session_id]
         session = self._by_id.get(session_id)
@@ -399,8 +413,9 @@ class SessionTable:
         """Ends a live session, which releases everything it holds. Its rows are removed later, in bounded
         steps.
 
-        Returns whether the client's registration counter was stored, to refuse delayed copies of its
-        REGISTER. If so, call :meth:`forget_count` later.
+        A client numbers its requests to register. If this session is the client's current registration, the
+        group keeps that request's number, so that a delayed copy cannot revive the session. Returns True in
+        that case, and the caller must remove the number later with :meth:`forget_count`.
         """
         number = session.number
         session.alive = False
@@ -411,22 +426,23 @@ class SessionTable:
             moved = self.moved.get(slot)
             if moved is not None:
                 moved.remove(slot, session)
-        if self._by_id.get(session.id) is not session:  # Inherited or replaced: its count decides nothing.
+        if self._by_id.get(session.id) is not session:  # It is not the client's current registration.
             return False
         del self._by_id[session.id]
         self._ended_counts.put(session.id, _ENDED_COUNT.pack(session.count, number))
         return True
 
     def forget_count(self, session_id: bytes, number: int) -> None:
-        """Removes the registration counter that was kept to refuse delayed REGISTER records of an ended
-        session. Does nothing if a later session with the same id has ended since."""
+        """Removes the row that has kept delayed requests to register from reviving the ended session
+        ``number``. Does nothing if a later session with the same id has ended since, because the row then
+        protects that session."""
         ended = self._ended_counts.get(session_id)
         if ended is not None and _ENDED_COUNT.unpack(ended)[1] == number:
             self._ended_counts.delete(session_id)
 
     def begin_slot(self, session: Session, slot: int, revision: int) -> DeduplicationTable:
-        """Creates the session's deduplication table for ``slot`` with its first command there, which has that
-        ``revision``."""
+        """Creates and returns the session's deduplication table for ``slot``. Call it for the session's first
+        command in the slot, with the ``revision`` of that command."""
         moved = self.moved.get(slot)
         # The slot's rows may use an old registration's number for another session. ACTIVATE has raised the
         # revision above all numbers in these rows, so later registrations and this revision are safe.
@@ -436,8 +452,8 @@ class SessionTable:
     def begin_row(self, session: Session, slot: int, number: int, incarnation: int) -> DeduplicationTable:
         """Creates and returns an empty deduplication table for the session in ``slot``.
 
-        The slot's rows refer to the session by ``number``. The client identifies this series of commands by
-        ``incarnation``.
+        The slot's rows refer to the session by ``number``. The client refers to the table by the number
+        ``incarnation``, which distinguishes it from the client's earlier tables in the slot.
         """
         dedup = DeduplicationTable(self._rows, number, slot)
         self.attach(session, dedup, incarnation)
@@ -475,7 +491,8 @@ class SessionTable:
                     self.remove(session)
 
     def remove(self, session: Session) -> None:
-        """Removes an ended session. Its holds and deduplication tables must be gone already."""
+        """Removes an ended session. Its grants, waiting calls and deduplication tables must be gone
+        already."""
         del self.ending[session.number]
         self._dirty.pop(session.number, None)
         self._gone.append(session.number)

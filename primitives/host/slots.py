@@ -25,7 +25,7 @@ _MOVED: Final = struct.Struct(">IBqQ")
 """The row of a slot that was moved: epoch, one of the states below, offset of its time, and the revision at
 which it came. A slot that the group had from the start has only the epoch."""
 SWEPT_TIMERS: Final = 500
-"""The timers that one slice of :meth:`Slots.sweep` looks at."""
+"""The maximum number of timers that one call of :meth:`Slots.sweep` examines."""
 _OWNED: Final = 1
 _GONE: Final = 2
 
@@ -40,7 +40,8 @@ class Frozen(NamedTuple):
 
 
 class MovedSlot:
-    """A slot that came from another group."""
+    """The state of a slot that came from another group. The slot's rows were copied unchanged, so it keeps
+    its own clock, timers and session numbers."""
 
     __slots__ = ("offset_ms", "sessions", "slot", "timers")
 
@@ -56,7 +57,7 @@ class DueTimer(NamedTuple):
     """A timer that is due. These tuples sort in the order in which the timers fire."""
 
     at_ms: int
-    """Its deadline in the group's time."""
+    """The timer's deadline, in the group's log time."""
     handle: bytes
     slot: int
     """The moved slot whose timer table has this timer, or ``GROUP_SLOT`` for the group's own table."""
@@ -108,7 +109,7 @@ class Slots:
         self.gone: Final[dict[int, int]] = {}
         """The last epochs of slots that left, so that a late record of an old move cannot bring them back."""
         self.frozen: Final[dict[int, Frozen]] = {}
-        """By move: slots that are owned but not served."""
+        """The slots that the group owns but does not serve, by the id of the move that takes them away."""
         self.changed: Final[dict[int, None]] = {}
         """Moved slots whose timers may have changed since :meth:`first_ms` looked."""
         self._firsts: Final[dict[int, int]] = {}
@@ -171,8 +172,12 @@ class Slots:
         self.version = 1
 
     def add(self, slot: int, epoch: int, offset_ms: int, since: int) -> MovedSlot:
-        """Starts to serve a slot that comes from another group. Sessions that register after the revision
-        ``since`` use their own session numbers in the slot."""
+        """Starts to serve a slot that comes from another group, and returns its state.
+
+        The slot's clock continues from the previous group, and is ``offset_ms`` ahead of this group's log
+        time. ``since`` is the revision at which the slot arrives. Sessions that register later have numbers
+        that cannot clash with the session numbers in the slot's rows.
+        """
         self._tables.begin()
         self._table(HostTable.OWNED).put(U16.pack(slot), _MOVED.pack(epoch, _OWNED, offset_ms, since))
         self.gone.pop(slot, None)
@@ -210,7 +215,9 @@ class Slots:
         return frozen
 
     def release(self, move: int) -> Frozen:
-        """Gives up the slots of a move, but remembers their epochs."""
+        """Gives up the slots that the move with the id ``move`` has handed to another group, and returns
+        them. Their epochs are remembered, so that a delayed record of an older move cannot bring them
+        back."""
         frozen = self._end(move)
         for slot, epoch in frozen.slots.items():
             self._tables.begin()
@@ -289,14 +296,19 @@ class Slots:
             yield DueTimer(U64.unpack_from(handle)[0] - moved.offset_ms, handle, moved.slot)
 
     def fire(self, slot: int, handle: bytes) -> tuple[tuple[int, int, int, int], bytes] | None:
-        """Removes a due timer, and returns its target (slot, primitive's slot and revision, partition) and
-        its payload. None: it was disarmed, or its slot is frozen or has left."""
+        """Removes the due timer with the key ``handle``, so that the caller can run it. ``slot`` says which
+        table has the timer, as :meth:`due` reported it.
+
+        Returns the address of the timer's partition and the timer's payload. The address is (slot, the two
+        parts of the primitive's id, partition number). Returns None if the timer must not run: it was
+        cancelled, or its slot is frozen or has left the group.
+        """
         row = (self.timers if slot == GROUP_SLOT else self.moved[slot].timers).remove(handle)
         if row is None:
             return None
         if slot == GROUP_SLOT and (self.frozen or self.gone or self.moved):
             slot = timer_slot(row)
-            # The target has a copy of this timer. It must fire here only if the slot thaws.
+            # The slot's new group has a copy of this timer. It may fire here only if the move is called off.
             if slot != GROUP_SLOT and slot not in self.original:
                 if slot not in self.moved and slot not in self.gone:
                     self.park(slot, handle, row)
@@ -304,8 +316,8 @@ class Slots:
         return read_timer(row)
 
     def sweep(self, after: bytes) -> bytes | None:
-        """Scans up to ``SWEPT_TIMERS`` of the group's timers after the handle ``after``, and removes those
-        whose slots have left the group. Returns the handle to continue after, or None at the end."""
+        """Scans up to ``SWEPT_TIMERS`` of the group's timers whose keys follow ``after``, and removes those
+        whose slots have left the group. Returns the key to continue after, or None at the end."""
         rows = list(islice(self.timers.rows(after), SWEPT_TIMERS))
         for handle, row in rows:
             slot = timer_slot(row)

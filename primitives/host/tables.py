@@ -26,29 +26,32 @@ _NO_ROWS: Final[Mapping[bytes, bytes | None]] = {}
 ROW_OVERHEAD_BYTES: Final = 100
 """The assumed memory cost of a row besides its bytes."""
 HOST_WRITES_A_ROW: Final = 8
-"""A command may write this many of the host's rows (timers, holds) for each row of its own."""
+"""For each row that a command may write to its state machine's tables, it may write this many rows to
+bookkeeping tables, such as the table of timers."""
 SCANS_A_ROW: Final = 4
 """A command may scan this many rows for each row that it may write."""
 
-# What cached objects take in CPython, with their entries in dicts. A test compares these with tracemalloc.
+# The bytes of cached objects in CPython, with their dict entries. A test compares these with tracemalloc.
 _TABLE_BYTES: Final = 420
 _GENERATION_BYTES: Final = 200
 """The approximate memory of the dict in which a table caches clean rows, without the rows."""
 _CLEAN_ROW_BYTES: Final = 20
-"""The memory that a clean row takes besides ``ROW_OVERHEAD_BYTES``."""
+"""The memory that a row in the read cache takes besides ``ROW_OVERHEAD_BYTES``."""
 _GAP_BYTES: Final = 150
 _ROWS_DIVISOR: Final = 8
-"""The clean rows of one group may take this part of a shared budget (1/8). More would take long to drop."""
+"""One group's read cache may take this fraction (1/8) of a shared budget. Freeing a larger cache would take
+too long."""
 
 _UNBOUNDED: Final = 1 << 62
 
 
 _Rest = tuple[tuple[bytes, bytes] | None, Iterator[tuple[bytes, bytes]]]
-"""The first row of a scan, and the others."""
+"""The first row of a scan, or None if there is none, and an iterator over the remaining rows."""
 
 
 class Rows(Protocol):
-    """The flushed rows of a group. Keys do not contain the group and its epoch."""
+    """Read access to the rows of one group in the store. Keys are given without the prefix by which the store
+    separates groups, and copies of a group's state."""
 
     def get(self, key: bytes) -> bytes | None:
         """The row's value, or None."""
@@ -78,14 +81,16 @@ class Sink(Protocol):
 
 
 class Undoable(Protocol):
-    """An object that takes part in savepoints."""
+    """An object whose changes can be undone when a command fails."""
 
     def restore(self, key: bytes, previous: bytes | None) -> None:
-        """Undoes a change noted in :attr:`Tables.undo`."""
+        """Undoes one change of a failed command. ``key`` and its ``previous`` value come from the undo log,
+        :attr:`Tables.undo`."""
 
 
 class CacheBudget:
-    """The memory for the caches of several groups. Its owner trims them; see ``shards/engine/caches.py``."""
+    """The memory limit that the caches of several groups share, and their current use. The engine shrinks the
+    caches when they exceed the limit; see ``shards/engine/caches.py``."""
 
     __slots__ = ("bytes", "bytes_max")
 
@@ -97,10 +102,10 @@ class CacheBudget:
 
 
 class Tables:
-    """All tables of a group, with their savepoint and cache.
+    """All key-value tables of a group, with a read cache, and an undo log for the current command.
 
-    ``cache_bytes_max`` limits the cache of stored rows; a large ``budget`` raises that limit. The cache has
-    two generations, and the older generation is dropped as a whole.
+    The cache may take ``cache_bytes_max`` bytes or, if that is more, an eighth of the ``budget`` that all
+    groups share. It has two generations, and the older generation is dropped as a whole.
     """
 
     __slots__ = (
@@ -143,10 +148,11 @@ class Tables:
         self._allowed = 0
         """The rows that the current command may write beyond the limit."""
         self._caching: dict[bytes, BufferedTable] = {}
-        """By prefix: the tables with clean rows."""
+        """The tables that have rows in their read cache, by key prefix."""
         self._young_bytes = self._old_bytes = 0
         self.object_bytes = 0
-        """The size of the objects that were made since :meth:`forget`."""
+        """The approximate memory of the table, partition and history objects that were created since
+        :meth:`forget`."""
         self._tables: dict[bytes, BufferedTable] = {}
         self._dirty: dict[bytes, BufferedTable] = {}
         self._saved_bytes = 0
@@ -158,7 +164,8 @@ class Tables:
         """The error that a table raised in the current command, in case the state machine catches it."""
 
     def table(self, prefix: bytes) -> BufferedTable:
-        """Returns a state machine's table, the same object until :meth:`forget`."""
+        """Returns the state machine's table whose stored keys begin with ``prefix``. The object is cached
+        until :meth:`forget`."""
         table = self._tables.get(prefix)
         if table is None:
             table = self._tables[prefix] = BufferedTable(self, prefix, is_host=False)
@@ -166,9 +173,12 @@ class Tables:
         return table
 
     def numbers(self, target: bytes, first: int, start: bytes) -> list[int]:
-        """Returns the numbers, from ``first`` on, of a partition's tables that may have rows. In the table
-        ``first``, only keys from ``start`` on count, so that rows which were deleted before are not scanned
-        again. ``target`` is the partition, encoded as ``layout.TARGET``."""
+        """Returns which of a partition's tables, numbered 0 to 255, may still have rows. ``target`` is the
+        partition's address, encoded as ``layout.TARGET``.
+
+        The search begins at the key ``start`` of the table ``first``, so that the cleanup of a deleted
+        partition does not scan again what it has already removed.
+        """
         size = len(target)
         table_numbers = {
             prefix[size] for prefix in self._dirty if len(prefix) == size + 1 and prefix.startswith(target)
@@ -207,14 +217,15 @@ class Tables:
         self._saved_bytes = self.bytes
 
     def begin_query(self) -> None:
-        """Sets the savepoint for a query, which may scan any number of rows."""
+        """Like :meth:`begin`, but sets the limits for a query: it may scan any number of rows, and write
+        none."""
         self.begin()
         self._rows_left = self._host_left = 0
         self._scans_left = _UNBOUNDED
 
     def renew(self) -> int:
-        """Resets the budget of written rows without setting a new savepoint, for the next call of a
-        transaction. Returns how many rows the previous call wrote."""
+        """Gives the next step of a transaction a fresh limit on written rows. The savepoint stays, so the
+        whole transaction can still be undone. Returns how many rows the previous step wrote."""
         written = self.written()
         self._rows_left, self._host_left = self._rows_max, self._host_max
         self._allowed = 0
@@ -228,15 +239,17 @@ class Tables:
         self._scans_left += SCANS_A_ROW * rows
 
     def used(self) -> int:
-        """The number of state machines' rows written since :meth:`begin`."""
+        """Returns how many rows the current command has written to state machines' tables. Bookkeeping rows,
+        such as timers, do not count."""
         return self._rows_max + self._allowed - self._rows_left
 
     def written(self) -> int:
-        """The number of all rows written since :meth:`begin`."""
+        """Returns how many rows the current command has written, including bookkeeping rows such as
+        timers."""
         return self.used() + self._host_max - self._host_left
 
     def rollback(self) -> None:
-        """Returns to the savepoint."""
+        """Undoes all writes since :meth:`begin`."""
         undo = self.undo
         while undo:
             changed, key, previous = undo.pop()
@@ -245,11 +258,15 @@ class Tables:
 
     @property
     def row_bytes(self) -> int:
-        """The approximate size of the read cache of stored rows. Replaced keys and values still count."""
+        """The approximate size of the read cache of stored rows. The size of a cached row is not subtracted
+        when the row is overwritten, so the estimate may be too high."""
         return self._young_bytes + self._old_bytes
 
     def take(self, is_host: bool) -> None:
-        """Counts a row that the current command writes. Raises :class:`machine.RowsExceeded` at the limit."""
+        """Counts a row that the current command writes. Raises :class:`machine.RowsExceeded` at the limit.
+
+        ``is_host`` is true for a bookkeeping row, such as a timer. These rows have a separate limit.
+        """
         if is_host:
             if self._host_left <= 0:
                 self._exceeded()
@@ -281,7 +298,8 @@ class Tables:
         self.take(False)
 
     def allow_host(self) -> None:
-        """Lets the current command write one more row to bookkeeping tables than its limit allows."""
+        """Makes sure that the current command can write one more bookkeeping row, such as a timer, even if it
+        has reached its limit."""
         self._host_left = max(self._host_left, 1)
 
     def mark_dirty(self, prefix: bytes, table: BufferedTable) -> None:
@@ -339,7 +357,8 @@ class Tables:
         return not self._dirty
 
     def forget_slots(self, slots: Container[int]) -> None:
-        """Drops the tables of these slots. Call it after a flush, and drop all references to them."""
+        """Drops the table objects of these slots from memory; their stored rows stay. Call it after a flush,
+        and do not use these objects afterwards."""
         for kept in (self._tables, self._caching):
             for prefix in [prefix for prefix in kept if prefix[0] << 8 | prefix[1] in slots]:
                 del kept[prefix]
@@ -353,8 +372,9 @@ class Tables:
         self._young_bytes = self._old_bytes = 0
 
     def forget(self) -> None:
-        """Drops the state machines' tables. Call it after a flush, and drop all references to them and to all
-        other objects that were counted."""
+        """Drops the state machines' table objects from memory, and resets the estimated memory of cached
+        objects to 0. Call it after a flush. The caller must drop its references to these tables, and to every
+        object that it reported to :meth:`count_object`."""
         self._tables.clear()
         self._budget.bytes -= self.object_bytes
         self.object_bytes = 0
@@ -375,7 +395,8 @@ class _Swept(NamedTuple):
 
 
 class BufferedTable(machine.Table):
-    """Ordered rows, bytes to bytes, under one prefix."""
+    """A sorted table of byte keys and byte values, stored under a common key prefix. Writes are buffered in
+    memory until the next flush."""
 
     __slots__ = (
         "_gap",
@@ -400,7 +421,8 @@ class BufferedTable(machine.Table):
         """The rows not flushed yet; None stands for a removed row."""
         self._young: dict[bytes, bytes | None] = {}
         self._old: Mapping[bytes, bytes | None] = _NO_ROWS
-        """Two generations of clean rows. The younger one overrides the older."""
+        """``_young`` and ``_old`` are the two generations of the read cache. A row in ``_young`` overrides a
+        row in ``_old``."""
         self._index: SortedList[bytes] | None = None
         """The overlay's keys in order, from the first scan until the flush."""
         self._version = 0
@@ -486,9 +508,12 @@ class BufferedTable(machine.Table):
         overlay[key] = None
 
     def sweep(self, gone: Sequence[bytes], kept: Mapping[bytes, bytes]) -> None:
-        """Removes the rows ``gone`` as one range, and writes again those in between that are ``kept``. There
-        must be no other rows in the range, and the removed keys must never be set again. For bookkeeping
-        tables only; it cannot be undone."""
+        """Deletes the rows with the keys ``gone`` by one range deletion, which is cheaper than deleting each.
+        ``kept`` must have all other rows in that key range, and they are written back.
+
+        The deleted keys must never be set again. The deletion cannot be undone, so use it only for
+        bookkeeping tables, and not for a state machine's tables.
+        """
         tables, overlay = self._tables, self.overlay
         tables.take_of_host(len(gone))
         if not overlay:
@@ -507,8 +532,8 @@ class BufferedTable(machine.Table):
         return bool(self._swept)
 
     def drop_swept(self, sink: Sink) -> None:
-        """Tells ``sink`` to delete the key ranges that :meth:`sweep` has removed, and discards the buffered
-        writes of the removed rows."""
+        """Passes the range deletions that :meth:`sweep` has buffered to ``sink``, as part of a flush.
+        Discards the buffered deletions of the single rows, which these ranges make unnecessary."""
         overlay, prefix = self.overlay, self.prefix
         for first, last, gone in self._swept:
             sink.drop(prefix + first, prefix + last)
@@ -534,10 +559,11 @@ class BufferedTable(machine.Table):
             self._index.remove(key)
 
     def clean(self) -> int:
-        """Moves the table's buffered writes into its read cache after a flush. The flush's sink keeps the old
-        buffer.
+        """Moves the table's buffered writes into its read cache after a flush. The write buffer is replaced
+        and not cleared, because the receiver of the flush still refers to it.
 
-        Returns how many more bytes the rows take in the cache than were counted for them in the buffer.
+        Returns the change in estimated memory use: the rows' bytes in the cache, less their bytes in the
+        buffer.
         """
         before = len(self._young)
         first, last = self._gap
@@ -574,7 +600,7 @@ class BufferedTable(machine.Table):
     ) -> Iterator[tuple[bytes, bytes]]:
         """Rows with ``start <= key`` and, unless ``end`` is None, ``key < end``; in order, or reversed.
 
-        The scan is live: it sees changes that the command makes ahead of it.
+        The table may be changed during the scan. The scan sees changes to keys that it has not reached yet.
         """
         if end is not None and end <= start:
             return
@@ -649,8 +675,8 @@ class BufferedTable(machine.Table):
         return row, stored
 
     def appended(self, after: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Iterates over the rows after the key ``after`` in a table whose new keys only grow. Do not change
-        the table meanwhile."""
+        """Iterates over the rows after the key ``after`` in order. This works only for an append-only table,
+        in which each new key is greater than all earlier keys. Do not change the table meanwhile."""
         size, overlay, last = len(self.prefix), self.overlay, after
         start = self.prefix + after + b"\x00"
         for key, stored in self._tables.stored(start, following(self.prefix), False):

@@ -28,7 +28,8 @@ _WRITES_BITS: Final = 16
 
 
 class TimerCount:
-    """The number of timers made so far in a group, which orders them. Replicated."""
+    """Counts the timers created so far in a group. Each new timer takes the next count, which orders timers
+    with equal deadlines. The count is replicated."""
 
     __slots__ = ("made",)
 
@@ -37,8 +38,12 @@ class TimerCount:
 
 
 class Timers:
-    """A table of timers. The slots that a group began with share one. A ``slot`` that has moved here from
-    another group keeps a table of its own."""
+    """A stored table of timers, ordered by deadline.
+
+    A group has one main table for the slots that it has owned from the start. Each ``slot`` that has moved
+    here from another group has a separate table, because its deadlines refer to the clock of its previous
+    group.
+    """
 
     __slots__ = ("_counted_from", "_first", "_first_ms", "_from", "_known", "_table", "_undo", "count")
 
@@ -59,7 +64,8 @@ class Timers:
         ``_counted_from <= handle`` for every other timer."""
 
     def restore(self, key: bytes, previous: bytes | None) -> None:
-        """Undoes the creation of a timer. The table restores its row."""
+        """Decrements the group's count of created timers, when the command that created a timer is undone.
+        The timer's row is undone separately, so both arguments are ignored."""
         self.count.made -= 1
 
     def rollback(self) -> None:
@@ -67,8 +73,8 @@ class Timers:
         self._known = False
 
     def arm(self, deadline_ms: int, target: bytes, payload: bytes) -> bytes:
-        """Creates a timer and returns its handle. ``target`` is the address of the timer's partition, in the
-        14 bytes of :data:`layout.TARGET`."""
+        """Creates a timer and returns its handle, the key by which :meth:`disarm` cancels it. ``target`` is
+        the address of the timer's partition, in the 14 bytes of :data:`layout.TARGET`."""
         made = self.count.made + 1
         handle = _HANDLE.pack(deadline_ms, made)
         self._table.put(handle, target + payload)
@@ -78,9 +84,12 @@ class Timers:
         return handle
 
     def arm_apart(self, deadline_ms: int, revision: int, target: bytes, payload: bytes) -> bytes:
-        """Like :meth:`arm`, for users' state machines, whose replicas may arm different timers. The handle
-        derives from the command's ``revision``, and the group's timer counter does not change. So all other
-        timers still get the same handles on every replica."""
+        """Creates a timer for a user's state machine, and returns the timer's key.
+
+        :meth:`arm` builds keys from a group-wide counter. But a user's code may diverge and create different
+        timers on different replicas, which would then shift the keys of all other timers. So this key is
+        built from the command's ``revision``, and the counter does not change.
+        """
         within = min(len(self._undo), (1 << _WRITES_BITS) - 1)
         number = _APART | (revision & (1 << _REVISION_BITS) - 1) << _WRITES_BITS | within
         handle = _HANDLE.pack(deadline_ms, number)
@@ -89,8 +98,11 @@ class Timers:
         return handle
 
     def arm_unnumbered(self, deadline_ms: int, target: bytes, payload: bytes) -> None:
-        """Arms a timer for housekeeping on a user's state machine, without changing the group's timer
-        counter. Such timers use no revision, so a hash of the payload distinguishes their handles."""
+        """Creates a timer for housekeeping on a user's state machine, such as removing its old events.
+
+        Diverged replicas may differ in such timers, so these must affect neither the group's count of timers
+        nor its revision. The timer's key is therefore made unique by a hash of ``payload``.
+        """
         handle = _HANDLE.pack(deadline_ms, _APART | xxh3_64_intdigest(payload))
         self.take(handle, target + payload)
 
@@ -106,13 +118,14 @@ class Timers:
         self._first, self._first_ms = handle, int(_DEADLINE.unpack_from(handle)[0])
 
     def take(self, handle: bytes, row: bytes) -> None:
-        """Inserts a timer under a given handle, for example to move it between the group's table and a
-        slot's."""
+        """Inserts the encoded timer ``row`` under the given key ``handle``, for example to move a timer here
+        from another table."""
         self._table.put(handle, row)
         self._note(handle)
 
     def rows(self, after: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """Iterates over the handles and rows of the timers whose handles are greater than ``after``."""
+        """Yields (key, encoded timer) for the timers whose keys are greater than ``after``, in the order of
+        their deadlines."""
         return self._table.scan(after + b"\0" if after else b"")
 
     def disarm(self, handle: bytes) -> None:
@@ -140,7 +153,7 @@ class Timers:
         return self.first_ms() is not None and self._first is not None and is_apart(self._first)
 
     def due(self, log_time_ms: int, count: int, skips_apart: bool = False) -> list[bytes]:
-        """Returns the handles of the first ``count`` timers that are due at ``log_time_ms``.
+        """Returns the keys (handles) of the first ``count`` timers that are due at ``log_time_ms``.
 
         With ``skips_apart``, leaves out the timers of users' state machines.
         """
@@ -177,6 +190,7 @@ def is_apart(handle: bytes) -> bool:
 
 
 def read_timer(row: bytes) -> tuple[tuple[int, int, int, int], bytes]:
-    """Decodes a timer's target (slot, primitive's slot and revision, partition) and its payload."""
+    """Decodes a stored timer into the address of its partition and its payload. The address is (slot, the two
+    parts of the primitive's id, partition number)."""
     slot, primitive_slot, revision, partition = TARGET.unpack_from(row)
     return (slot, primitive_slot, revision, partition), row[TARGET.size :]

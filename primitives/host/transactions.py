@@ -34,8 +34,8 @@ from quorate.primitives.wire.transaction_records import (
 )
 
 ROWS_MAX: Final = 10_000
-"""The maximum number of rows that a transaction may write, including the host's rows. Each of its calls also
-has the usual limit of a command."""
+"""The maximum number of rows that a transaction may write, including bookkeeping rows such as timers. Each of
+its calls also has the usual limit of a command."""
 _TOO_MUCH: Final[Result] = (Code.TOO_LARGE, b"the transaction reads or changes too much: split it")
 _MALFORMED: Final[Result] = (Code.BAD_REQUEST, b"not a transaction")
 _UNKNOWN: Final[Result] = (Code.BAD_REQUEST, b"unknown operation")
@@ -110,8 +110,13 @@ class Transactions:
         return _TOO_MUCH if is_large else (Code.MACHINE_FAILED, FAILED_TEXT)
 
     def withdraw(self, context: HostContext, waiter: bytes, answer: bytes) -> Result:
-        """Releases what the calls of a transaction were granted, like ``Machine.withdraw``. The last call
-        comes first, so that elements return to a queue in their order. All other changes stay."""
+        """Gives back what an applied transaction acquired, such as a queue's elements, because its client has
+        cancelled the call. The transaction's other changes stay. ``waiter`` identifies the transaction's
+        command, and ``answer`` is its stored result.
+
+        The steps go to ``Machine.withdraw`` in reverse order, so that elements return to a queue in their
+        original order.
+        """
         slot = context.slot
         for granted_by, _, result, partition in reversed(decode_outcomes(answer)):
             instance = self._instances.find(target_of(slot, granted_by, partition)) if granted_by else None

@@ -35,7 +35,9 @@ _BYTES_A_ROW: Final = 4096
 
 
 class UnsentMarks:
-    """Tracks the calls of a group's sessions whose replies were never sent to the client."""
+    """Records which waiting calls never had their reply sent, for example because the client had
+    disconnected. If the session then ends, whatever these replies carried is given back. So an element that a
+    queue handed to a dead client is not lost."""
 
     __slots__ = ("_execution", "_instances", "_sessions", "_slots", "_tables")
 
@@ -52,11 +54,14 @@ class UnsentMarks:
         return self._instances.slot_table(slot, HostTable.UNSENT)
 
     def has(self, dedup: DeduplicationTable, sequence: int) -> bool:
-        """Returns whether the call's reply is marked as never sent."""
+        """Returns whether the group has recorded that no leader has sent the reply to a call. The call is
+        identified by its session's deduplication table and its sequence number."""
         return self._table(dedup.slot).get(_KEY.pack(dedup.session, sequence)) is not None
 
     def apply(self, record: Unsent) -> bytes:
-        """Marks the replies of the calls in an UNSENT record as never sent. Returns the record's answer."""
+        """Applies a record in which the leader lists calls whose replies it has not sent, for example because
+        the client has disconnected. Stores that fact for each call, so that whatever the call obtains, such
+        as a queue's element, is given back if the session ends. Returns the record's encoded answer."""
         revision = self._execution.context.revision
         if self._slots.epochs.get(record.slot) != record.epoch:
             return encode_answer(Code.WRONG_SLOT, revision)
@@ -69,16 +74,21 @@ class UnsentMarks:
         return encode_answer(Code.OK, revision)
 
     def remove(self, dedup: DeduplicationTable, sequence: int) -> None:
-        """Removes the mark that says that a call's reply was never sent, if there is one. Do not call it
-        while a state machine is executing."""
+        """Forgets that the reply to a call was never sent, for example because a retry now fetches the reply.
+        Does nothing if that was not recorded. This sets a new savepoint, so do not call it while a state
+        machine is executing."""
         if self.has(dedup, sequence):
             self._tables.begin()
             self._table(dedup.slot).delete(_KEY.pack(dedup.session, sequence))
 
     def take_back(self, dedup: DeduplicationTable, left: int) -> int:
-        """Takes back what an ended session was granted in one slot by replies that were never sent to its
-        client, the oldest grant first. ``left`` is the budget in rows. Returns the remaining budget; if that
-        is 0 or less, call this method again."""
+        """Gives back what an ended session obtained by replies that were never sent to its client, such as a
+        queue's elements. ``dedup`` is the session's deduplication table in one slot; the oldest call comes
+        first.
+
+        ``left`` limits the work, measured in written rows. Returns what remains of that limit; if that is 0
+        or less, call this method again in a later cleanup step.
+        """
         start = U64.pack(dedup.session)
         for key, _ in self._table(dedup.slot).scan(start, after(start)):
             sequence: int = _KEY.unpack(key)[1]
@@ -89,7 +99,8 @@ class UnsentMarks:
         return left
 
     def _withdraw(self, dedup: DeduplicationTable, sequence: int) -> int:
-        """Takes back what a call was granted, if anything. Returns the cost in rows."""
+        """Gives back to its primitive whatever the call with this sequence number obtained, such as a queue's
+        element. Returns the work done, measured in written rows."""
         stored = dedup.find(sequence)
         if stored is None:
             return 0

@@ -101,7 +101,7 @@ class SlotExport:
         self.slots: Final = dict(slots)
         """The slots with their present epochs."""
         self.chunks = 0
-        """The number of bodies that :meth:`stage` has returned."""
+        """The number of chunks that :meth:`stage` has returned."""
         self.sent = 0
         """The number of changed rows and removed ranges in all chunks so far."""
         self._rows: Final = rows
@@ -153,8 +153,10 @@ class SlotExport:
     def stage(self, bytes_max: int) -> bytes | None:
         """Returns the body of the next chunk of rows for the slots' new group, which exceeds ``bytes_max`` by
         at most about one row. Returns None if none of the examined rows had to be sent. Each call reads at
-        most a few thousand rows from the store. Do not call it between a flush and the write of that flush's
-        batch."""
+        most a few thousand rows from the store.
+
+        The store must already have the rows of the last flush, or outdated rows would be sent.
+        """
         parts = [] if self.chunks else [encode_head({slot: epoch + 1 for slot, epoch in self.slots.items()})]
         size = 0
         for part in self._changes():
@@ -172,7 +174,8 @@ class SlotExport:
         return body
 
     def _changes(self) -> Iterator[bytes]:
-        """Yields the next encoded changes to send, and ``b""`` for rows that are examined but not sent."""
+        """Yields the next encoded row changes to send to the moving slots' new group. Yields ``b""`` for a
+        row that was examined but need not be sent."""
         looked_at = 0
         while self._to_copy:
             for part in self._copy(ROWS_A_CHUNK - looked_at):
@@ -182,7 +185,7 @@ class SlotExport:
                 return
         while self._drops:
             yield encode_change(DROP, *self._drops.pop(0))
-        # Not one key at a time: to find its first key, a dict passes all that were deleted before it.
+        # Take many keys at once: each search for a dict's first key steps over all its deleted entries.
         for key in list(islice(self._dirty, ROWS_A_CHUNK - looked_at)):
             del self._dirty[key]
             yield self._current(key)
@@ -235,7 +238,8 @@ class SlotExport:
         return encode_change(DELETE, key) if row is None else encode_change(PUT, key, row)
 
     def _find_sessions(self) -> list[Session]:
-        """Returns the sessions with rows in the slots, the latest first."""
+        """Returns the sessions that have a deduplication table in one of the moving slots: first the live
+        sessions, then the ended sessions that are still being cleaned up."""
         with_rows: list[Session] = []
         for sessions in (self._table.alive, self._table.ending):
             for session in sessions.values():
@@ -248,8 +252,8 @@ class SlotExport:
     def _session(self, session: Session) -> bytes:
         """Encodes a session that has state in the moving slots, as a row to send to their new group.
 
-        The row is a ``SESSION_HEAD``, followed by a ``NUMBERED`` for each of these slots that the session
-        uses.
+        The row has the session's state, id, registration counter and timeout (``SESSION_HEAD``). For each
+        moving slot that the session uses, the numbers that identify the session there follow (``NUMBERED``).
         """
         state = (CLOSING if session.closing else ALIVE) if session.alive else ENDED
         if session.alive:
@@ -263,7 +267,8 @@ class SlotExport:
 
     def activation(self) -> bytes:
         """Returns the body of the ACTIVATE record, which tells the target group to start serving the copied
-        slots. The record's ``number`` must be :attr:`chunks`.
+        slots. The record's ``number`` field must be :attr:`chunks`, the number of chunks sent, so that the
+        target can check that it has them all.
 
         Call this when the export is complete. The body contains the source group's log time, so build it anew
         for each attempt.
@@ -307,8 +312,9 @@ class SlotExport:
             self._drops.append((first, last))
 
     def flushed(self) -> None:
-        """Notes that everything applied so far is flushed. The export reads from the store, so it treats the
-        slots as frozen only after the last commands before FREEZE have been flushed."""
+        """Tells this copy of moving slots that everything applied so far is flushed. If the slots are frozen
+        by now, the store has their final state, and the copy can be completed. Freezing alone is not enough,
+        because the copy reads only from the store."""
         frozen = self._slots.frozen.get(self.move)
         if frozen is not None and frozen.attempt == self.attempt:
             self._is_frozen = True
@@ -347,7 +353,7 @@ class Tap:
             export.changed(key, {b"": None})
 
     def write(self, prefix: bytes, rows: Mapping[bytes, bytes | None]) -> None:
-        """Sets and removes rows."""
+        """Sets the ``rows``, with ``prefix`` before each key, and removes those whose value is None."""
         self._sink.write(prefix, rows)
         for export in self._exports:
             export.changed(prefix, rows)

@@ -21,10 +21,15 @@ from quorate.primitives.wire.records import Command
 
 
 def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, list[Session]]:
-    """Applies a JOIN, which attaches a client's state in a moved slot to its registration in this group. The
-    group must serve the slot. Returns the answer's code, and the sessions that the caller must end. A JOIN
-    may be repeated. CONDITION means that the state which the client names was superseded or closed, and
-    nothing has changed."""
+    """Applies a JOIN command, which a client sends after a slot has moved to this group. The client's grants,
+    waiting calls and deduplication table in the slot arrived under a temporary session. JOIN transfers them
+    to the client's registration with this group, so that its lease covers them. The group must serve the
+    slot. Repeating a JOIN is harmless.
+
+    Returns the answer's status code, and the temporary sessions that are no longer needed, which the caller
+    must end. The code CONDITION means that nothing was transferred, because a newer JOIN came first or an
+    administrator has closed the temporary session.
+    """
     slot, args, own = command.slot, command.args, sessions.own(command.session_id)
     if len(args) != 1 or type(args[0]) is not int or not 0 < args[0] < 1 << 63:
         return Code.BAD_REQUEST, []

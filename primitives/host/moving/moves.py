@@ -90,7 +90,8 @@ from quorate.primitives.wire.records import (
 )
 
 _INCOMING: Final = struct.Struct(">BQQ16s")
-"""State, attempt, number of chunks and their hash. The slots follow while they are staged."""
+"""The stored form of :class:`_Incoming`: the move's state, its attempt, the number of chunks received and
+their hash. The moving slots follow for as long as their rows are being received."""
 
 FROZEN: Final = 1 << 63
 """A number above every version of the shard map. ``Applier.left_at`` returns it for a session with rows in
@@ -98,21 +99,21 @@ frozen slots, whose lease no map suffices to confirm."""
 
 
 class _Incoming(NamedTuple):
-    """The state of a move in its target group."""
+    """The progress of a slot move, as the receiving group records it."""
 
     state: int
     attempt: int
     chunks: int
     digest: bytes
     slots: dict[int, int]
-    """The staged slots with their new epochs."""
+    """The new epoch of each slot whose rows are being received."""
 
 
 _UNKNOWN: Final = _Incoming(MoveState.UNKNOWN, 0, 0, NO_DIGEST, {})
 
 
 class Moves:
-    """The moves in which a group is the source or the target."""
+    """Applies the steps by which slots move into or out of this group."""
 
     __slots__ = (
         "_arrived",
@@ -151,7 +152,7 @@ class Moves:
         self._context: Final = context
         self._incoming: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.MOVE))
         self._claims: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.CLAIMED))
-        """By slot: the move that has staged rows for it."""
+        """By slot: the id of the move that is copying the slot's rows into this group."""
         self._staged: Final = StagedRows()
         self._exports: Final[list[SlotExport]] = []
         self._arrived: Final = arrived
@@ -164,12 +165,13 @@ class Moves:
         return self._staged.bytes
 
     def progress(self, move: int) -> MoveProgress:
-        """Returns what this group, as the target, knows of a move."""
+        """Returns how far this group has got with receiving the slots of the move with the id ``move``: the
+        move's state, its attempt and the number of chunks received."""
         return MoveProgress(*self._read(move)[:3])
 
     def apply(self, record: Move) -> bytes:
-        """Applies a record with one step of a slot move, such as FREEZE or ACTIVATE, and returns the encoded
-        answer."""
+        """Applies a record with one step of a slot move, such as freezing the slots in their old group or
+        starting to serve them in their new group, and returns the encoded answer."""
         # Each `begin` in this module renews the budget of rows, which a move of many slots would exceed.
         self._tables.begin()
         step = record.step
@@ -239,8 +241,9 @@ class Moves:
         return Code.OK
 
     def _may_take(self, slots: dict[int, int]) -> bool:
-        """Returns whether the group neither owns the slots nor has owned them at their new epochs or later.
-        Otherwise the record belongs to an old move, and would bring back outdated rows."""
+        """Returns whether this group may receive ``slots``, which maps each slot to its epoch after the move.
+        It may not if it owns one of the slots, or has owned it at that epoch or later. The request is then a
+        delayed part of an old move, and would bring back outdated rows."""
         owned = self._slots
         for slot, epoch in slots.items():
             if slot in owned.epochs or owned.is_frozen(slot) or owned.gone.get(slot, 0) >= epoch:
@@ -248,8 +251,9 @@ class Moves:
         return True
 
     def _claim(self, move: int, slots: dict[int, int]) -> None:
-        """Reserves the slots for this move. If an abandoned move has staged rows for one of them, discards
-        that move's rows and marks it as refused."""
+        """Records that the move with the id ``move`` is copying ``slots`` into this group. If an abandoned
+        move has already copied rows of one of these slots, discards that move's rows, and makes sure that its
+        attempt can never complete."""
         for slot in slots:
             self._tables.begin()
             claim = self._claims.get(U16.pack(slot))
@@ -306,7 +310,7 @@ class Moves:
         for slot, epoch in incoming.slots.items():
             slots.add(slot, epoch, times[slot] - context.group_time_ms, since)
             self._list_names(slot)
-        for key, row in inherited:  # Each needs a revision of its own, as its number.
+        for key, row in inherited:  # Each arriving session needs a new revision as its session number.
             context.revision += 1  # type: ignore[assignment]  # avoids a call of Revision
             self._inherit(row, U64.unpack(key[-U64.size :])[0] in ended)
         self._tables.begin()
@@ -418,8 +422,9 @@ class Moves:
     # -- exports and flushes -------------------------------------------------------------------------------
 
     def export(self, move: int, attempt: int, slots: dict[int, int]) -> SlotExport:
-        """Starts to copy slots, given with their epochs, for a move to another group. They may be frozen
-        already. Call it between a flush's write and the next flush."""
+        """Starts to copy slots for a move to another group, and returns the object that produces the chunks
+        to send. ``slots`` maps each slot to its epoch; the slots may be frozen already. The store must have
+        the rows of the last flush when this is called."""
         export = SlotExport(
             move,
             attempt,
@@ -449,6 +454,6 @@ class Moves:
         self._staged.flush(sink)
 
     def flushed(self) -> None:
-        """Notes that everything applied so far is flushed."""
+        """Tells the running copies of moving slots that everything applied so far is flushed."""
         for export in self._exports:
             export.flushed()

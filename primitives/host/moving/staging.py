@@ -69,8 +69,9 @@ def next_digest(digest: bytes, body: bytes) -> bytes:
 
 
 class StagedRows:
-    """Buffers the row changes of slot moves until the next flush. They bypass the tables, none of which has
-    these rows in memory."""
+    """Buffers the row changes of slot moves until the next flush. These changes bypass the group's usual
+    write buffers and read caches. That is safe because the group does not serve these slots, and so has none
+    of their rows in memory."""
 
     __slots__ = ("_drops", "_rows", "bytes")
 
@@ -88,7 +89,8 @@ class StagedRows:
         return not self._rows and not self._drops
 
     def change(self, kind: int, key: bytes, value: bytes) -> None:
-        """Buffers a PUT, DELETE or DROP. For a DROP, ``value`` is the last key of the range."""
+        """Buffers one change. ``kind`` is PUT to set the row ``key``, DELETE to remove it, or DROP to remove
+        all rows from ``key`` to the key in ``value``."""
         if kind == DROP:
             self.drop(key, value)
             return
@@ -122,7 +124,9 @@ it, because primitives' ids begin with a slot, and revisions have only 63 bits."
 
 
 def are_within(changes: list[Change], slots: Container[int], staged: bytes) -> bool:
-    """Returns whether all changes concern rows of the ``slots``, or rows whose keys start with ``staged``."""
+    """Returns whether the row changes that a slot move has sent touch only keys that the move may write: keys
+    of the moving ``slots``, or keys with the prefix ``staged``, under which the arriving sessions are
+    kept."""
     for kind, key, value in changes:
         for at in (key, value) if kind == DROP else (key,):
             if len(at) < 2 or (at[0] << 8 | at[1] not in slots and not at.startswith(staged)):

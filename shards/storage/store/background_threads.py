@@ -87,8 +87,8 @@ class BackgroundThreads:
             self._open_stores.add(database)
 
     def lower_priority(self, compactions: int) -> None:
-        """Starts threads with a lower priority, for this many compactions at a time. Call it before a store
-        opens."""
+        """Starts RocksDB's compaction threads with a lower CPU priority, so that they do not delay calls.
+        ``compactions`` is the number of threads. Call this before a store opens."""
         with self._lock:
             self._nice = NICE
             self._resize({"low": compactions})
@@ -151,8 +151,13 @@ class BackgroundThreads:
 
 
 def _exit_early() -> None:
-    """Makes the process end with its exit code before the destructors of RocksDB run. By then Python has run
-    its own exit handlers, and flushed its files. Only glibc gives the exit code to a handler."""
+    """Makes a forked child skip RocksDB's destructors when it exits. They would join threads that the child
+    lacks, and crash it.
+
+    This registers a C exit handler that ends the process with its exit code. By then Python has run its own
+    exit handlers, and flushed its files. It works only with glibc, which alone passes the exit code to a
+    handler.
+    """
     if hasattr(_LIBC, "on_exit"):  # The last handler runs first.
         _LIBC.on_exit(_LIBC["_exit"], None)
         _LIBC["__cxa_atexit"](_LIBC.fflush, None, None)

@@ -60,8 +60,9 @@ class Cut(NamedTuple):
 
 
 class RocksBatch:
-    """The writes of one round; see :class:`quorate.shards.replica.interfaces.store.Batch`. The ranges are
-    deleted first, then the rows are written in the order in which they were added."""
+    """The writes of one round; see :class:`quorate.shards.replica.interfaces.store.Batch`. When the batch is
+    written, the key ranges in ``ranges`` are deleted first. The changes in ``rows`` follow, in the order in
+    which they were added."""
 
     __slots__ = ("_prefix", "_prefix_of", "appends", "cuts", "destroyed", "ranges", "round_number", "rows")
 
@@ -87,7 +88,8 @@ class RocksBatch:
         return not (self.rows or self.ranges)
 
     def append(self, group: GroupId, entries: Sequence[Entry], last_stored: Index) -> None:
-        """Stores entries, in place of all stored ones from ``entries[0].index`` to ``last_stored``."""
+        """Appends entries to a group's log. ``last_stored`` is the index of the log's last entry so far. Any
+        stored entries from ``entries[0].index`` on are replaced or deleted."""
         if not entries:
             return
         rows = self.rows
@@ -97,22 +99,30 @@ class RocksBatch:
                 raise InvariantViolation(f"entries of a batch are not contiguous: {list(entries)}")
             rows.append((LOG, LOG_KEY.pack(group, index), encode_record(entry)))
             index = Index(index + 1)
-        # The new entries overwrite the old ones up to their own end. The rest must not come back.
+        # Delete the old entries after the last new entry, or they would reappear after a restart.
         for stale in range(index, last_stored + 1):
             rows.append((LOG, LOG_KEY.pack(group, stale), None))
         self.appends.append(Append(group, first, entries[-1], last_stored))
 
     def hard_state(self, group: GroupId, state: HardState) -> None:
-        """Stores a group's term, vote and commit."""
+        """Stores a group's term, vote and commit index."""
         key, row = hard_state_row(group, state)
         self.rows.append((META, key, row))
 
     def put_state(self, group: GroupId, epoch: int, key: bytes, value: bytes) -> None:
-        """Sets a row of a group's state."""
+        """Sets a row of a group's state.
+
+        ``epoch`` selects one of the numbered copies of the group's state. A received snapshot is stored as a
+        new copy.
+        """
         self.rows.append((STATE, self._state_prefix(group, epoch) + key, value))
 
     def delete_state(self, group: GroupId, epoch: int, key: bytes) -> None:
-        """Removes a row of a group's state."""
+        """Removes a row of a group's state.
+
+        ``epoch`` selects one of the numbered copies of the group's state. A received snapshot is stored as a
+        new copy.
+        """
         self.rows.append((STATE, self._state_prefix(group, epoch) + key, None))
 
     def _state_prefix(self, group: GroupId, epoch: int) -> bytes:
@@ -125,12 +135,20 @@ class RocksBatch:
         self, group: GroupId, epoch: int, prefix: bytes, rows: Mapping[bytes, bytes | None]
     ) -> None:
         """Sets rows of a group's state, or removes those whose value is None. ``prefix`` is prepended to each
-        key. The caller must not change ``rows`` afterwards."""
+        key. The caller must not change ``rows`` afterwards.
+
+        ``epoch`` selects one of the numbered copies of the group's state. A received snapshot is stored as a
+        new copy.
+        """
         self.rows.append((STATE, self._state_prefix(group, epoch) + prefix, rows))
 
     def drop_rows(self, group: GroupId, epoch: int, first: bytes, last: bytes) -> None:
         """Removes rows of a group's state from ``first`` to ``last``, both included. Rows that are set later
-        in the batch stay."""
+        in the batch stay.
+
+        ``epoch`` selects one of the numbered copies of the group's state. A received snapshot is stored as a
+        new copy.
+        """
         prefix = self._state_prefix(group, epoch)
         self.rows.append((STATE_RANGE, prefix + first, prefix + last + b"\0"))
 
@@ -147,7 +165,8 @@ class RocksBatch:
         self.applied(group, replica.applied, replica.membership)
 
     def cut_log(self, group: GroupId, index: Index, term: Term, *, keep: bool = True) -> None:
-        """Removes the log's entries up to ``index``; unless ``keep``, the later ones too."""
+        """Deletes a group's log entries up to and including ``index``, and stores ``term`` as that entry's
+        term. If ``keep`` is false, all later entries are deleted too."""
         end = LOG_KEY.pack(group, index + 1) if keep else LOG_KEY.pack(group + 1, 0)
         self.ranges.append((LOG, LOG_KEY.pack(group, 0), end))
         self.rows.append((META, base_key(group), encode_base(group, index, term)))
@@ -176,5 +195,8 @@ class RocksBatch:
 
     def switch(self, replica: StoredReplica) -> None:
         """Overwrites a stored replica's metadata, so that the copy of the state with the number
-        ``replica.epoch`` becomes the valid one."""
+        ``replica.epoch`` becomes the valid one.
+
+        This is how a replica switches to a snapshot that it has received.
+        """
         self.create(replica)

@@ -50,7 +50,8 @@ FORMER_VERSION: Final = 3
 before feature levels can still read the directory."""
 STORE_ID_BYTES: Final = 16
 CACHE_MARK: Final = "cache"
-"""The file that marks the directory of a cache, see ``shards/storage/database/cache.py``."""
+"""The file that marks the directory of a PostgreSQL-backed process's local cache; see
+``shards/storage/database/cache.py``."""
 
 
 class DirectoryRefused(Exception):
@@ -70,7 +71,7 @@ class OfAnotherNode(DirectoryRefused):
 
 
 class NoStoreFile(DirectoryRefused):
-    """The directory's file ``store`` is missing or damaged, or names no node."""
+    """The data directory's identity file, named ``store``, is missing or damaged, or names no node."""
 
 
 class RemovedFromCluster(DirectoryRefused):
@@ -198,8 +199,8 @@ class StoreDirectory:
         return None if self._founding is None else dict(self._founding)
 
     def record_founding(self, stores: Mapping[str, bytes]) -> None:
-        """Records the initial members, durably. They can never change: recording others is an
-        :class:`InvariantViolation`. Blocks for syncs. Raises ``OSError``."""
+        """Durably records the store ids of the cluster's initial members, by node name. They can never
+        change: recording others is an :class:`InvariantViolation`. Blocks for syncs. Raises ``OSError``."""
         if self._founding is not None:
             if self._founding != dict(stores):
                 raise InvariantViolation("another founding set is already recorded")
@@ -210,18 +211,21 @@ class StoreDirectory:
 
     @property
     def admission(self) -> bytes | None:
-        """The cluster's answer when this node joined it; None for an initial member."""
+        """The encoded reply with which the cluster accepted this node's request to join; None for an initial
+        member."""
         return self._admission
 
     def record_admission(self, admission: bytes) -> None:
-        """Records, durably, that the node joined a cluster. Blocks for syncs. Raises ``OSError``."""
+        """Records, durably, that the node joined a cluster. ``admission`` is the cluster's encoded reply to
+        the request to join. Blocks for syncs. Raises ``OSError``."""
         if admission != self._admission:
             write_small_file(self.path / "admission", {"admission": admission.hex()})
             self._admission = admission
 
     @staticmethod
     def is_being_restored(path: Path) -> bool:
-        """Whether a directory has a part of a backup, since ``quorate snapshot restore`` was interrupted."""
+        """Whether a directory contains an incompletely restored backup, because ``quorate snapshot restore``
+        has not finished."""
         try:
             return bool((read_small_file(path / "unfinished") or {}).get("restores"))
         except (SmallFileDamaged, ValueError, OSError):
@@ -233,8 +237,9 @@ class StoreDirectory:
         write_small_file(self.path / "unfinished", {"restores": True} if restores else {})
 
     def mark_finished(self) -> None:
-        """Records, durably, that the recovery or restore is complete. The node is a member of the new
-        cluster, even if the previous one had replaced it. Blocks for a sync. Raises ``OSError``."""
+        """Records, durably, that the recovery or restore is complete. Also deletes any record that the
+        previous cluster had removed this node, because the node is a member of the recovered cluster. Blocks
+        for a sync. Raises ``OSError``."""
         (self.path / "removed").unlink(missing_ok=True)
         (self.path / "unfinished").unlink()
         sync_directory(self.path)
@@ -270,7 +275,8 @@ class StoreDirectory:
 
     def mark_damaged(self, reason: str) -> str:
         """Records, durably, that this store has lost or changed acknowledged data, so that it never opens
-        again. An earlier reason stays. Returns the message for the user. Raises ``OSError``."""
+        again. If the store is already marked, the first recorded reason is kept. Returns the message for the
+        user. Raises ``OSError``."""
         return str(_damaged(self.path, reason))
 
     def mark_recovering(self, round_number: int | None) -> None:
@@ -315,7 +321,8 @@ def lock_directory(path: Path) -> DirectoryLock:
 
 
 def is_cache(path: Path) -> bool:
-    """Whether a directory is the cache of a process with ``--database``."""
+    """Whether a directory is only the local cache of a process that keeps its data in PostgreSQL
+    (``quorate serve --database``)."""
     return os.path.isfile(path / CACHE_MARK) and not os.path.exists(path / "store")
 
 
@@ -328,8 +335,9 @@ def _check_no_cache(path: Path) -> None:
 
 
 def may_be_last_copy(path: Path) -> bool:
-    """Whether the cluster has given up this directory's node without confirming that other nodes have all its
-    groups. Only an operator may delete such a store."""
+    """Whether this directory may have the only remaining copy of some group's data. That is so if the cluster
+    has replaced the directory's node without confirming that other nodes have all its groups. Only an
+    operator may delete such a store."""
     try:
         removed = read_small_file(path / "removed")
     except (SmallFileDamaged, ValueError, OSError):
@@ -464,9 +472,9 @@ def _is_for_process(path: Path) -> bool:
 
 
 def further_with_data(path: Path) -> list[Path]:
-    """Returns the subdirectories ``+2``, ``+3`` and so on of the host's additional nodes that contain a
-    store, or a part of one. A subdirectory is left out if the cluster has confirmed that other nodes have all
-    its groups."""
+    """Returns the subdirectories ``+2``, ``+3`` and so on of ``path`` that contain a store, or a part of one.
+    They belong to the additional nodes that ``serve --processes`` runs on a host. A subdirectory is left out
+    if the cluster has removed its node and confirmed that other nodes have all its groups."""
     return [
         subdirectory
         for subdirectory in sorted(
@@ -478,9 +486,9 @@ def further_with_data(path: Path) -> list[Path]:
 
 
 def check_no_further_stores(path: Path) -> None:
-    """Raises :class:`DirectoryRefused` if a directory that is to get a new store has data of one of the
-    host's additional nodes (``+2``, ``+3`` and so on). The new node would not belong to the cluster of that
-    data."""
+    """Checks a directory before a new store is created in it. Raises :class:`DirectoryRefused` if its
+    subdirectories ``+2``, ``+3`` and so on still have data of the additional nodes that ``serve --processes``
+    runs. The new node would not belong to the same cluster as that data."""
     for other in further_with_data(path):
         raise DirectoryRefused(
             f"{path} has other files ({other.name}) and no store: {other} may have the last copy of a group, "
@@ -490,8 +498,8 @@ def check_no_further_stores(path: Path) -> None:
 
 
 def _check_unused(path: Path) -> None:
-    """Checks that a directory without a ``store`` file has neither other programs' files nor the remains of a
-    store. Hidden files and ``lost+found``, as on a new volume, are allowed."""
+    """Checks that a directory without a node's identity file, named ``store``, has neither other programs'
+    files nor the remains of a store. Hidden files and ``lost+found``, as on a new volume, are allowed."""
     _check_no_cache(path)
     check_no_further_stores(path)
     for other in sorted(path.iterdir()):

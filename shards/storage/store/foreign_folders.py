@@ -41,9 +41,12 @@ def open_to_write(path: Path, flags: int = os.O_WRONLY | os.O_TRUNC) -> int:
 
 
 def refuse_links(folder: Path, is_used: Callable[[str], bool]) -> None:
-    """Guards root against links in another user's folder. Raises ``OSError`` if an entry whose name
-    ``is_used`` accepts is or contains a link to a file that this user does not own. Root's own symbolic links
-    are accepted. Does nothing unless root runs in another user's folder."""
+    """Keeps root from writing through a link that another user has placed in ``folder``. Does nothing unless
+    this process runs as root and the folder belongs to another user.
+
+    Checks the entries for whose names ``is_used`` returns true, and everything below them. Raises ``OSError``
+    for a link to a file that this user does not own. Root's own symbolic links are accepted.
+    """
     if not _is_foreign(folder):
         return
     owner = folder.stat().st_uid

@@ -19,7 +19,8 @@ def close_in_children(close: Callable[[], object]) -> None:
 
 
 def keep_in_children(close: Callable[[], object]) -> None:
-    """Undoes :func:`close_in_children`, when the parent itself closes the files."""
+    """Unregisters a callback of :func:`close_in_children`. Call it when the parent process closes the files
+    itself, so that later children do not close them again."""
     _close_in_child.discard(close)
 
 

@@ -75,13 +75,14 @@ class RoundRow(NamedTuple):
 
 
 def replica_key(group: GroupId) -> bytes:
-    """Key of the row with the id of a group's local replica, and its epoch: the number of the valid copy of
-    its state."""
+    """Returns the key of the row that has the id of a group's local replica, and says which stored copy of
+    the group's state is in use. The copies are numbered (by *epoch*), because a received snapshot is written
+    beside the current state."""
     return _GROUP_KEY.pack(b"R", group)
 
 
 def hard_state_key(group: GroupId) -> bytes:
-    """Key of a group's hard state."""
+    """Returns the key of the row with a group's Raft hard state: its term, vote and commit index."""
     return _GROUP_KEY.pack(b"H", group)
 
 
@@ -91,7 +92,8 @@ def applied_key(group: GroupId) -> bytes:
 
 
 def base_key(group: GroupId) -> bytes:
-    """Key of the row with the index and term of the last entry that was cut from a group's log."""
+    """Key of the row with the index and term of the last entry that was deleted from the start of a group's
+    log by compaction."""
     return _GROUP_KEY.pack(b"B", group)
 
 
@@ -107,7 +109,8 @@ def tombstone_key(group: GroupId) -> bytes:
 
 
 def group_of_key(key: bytes) -> GroupId:
-    """The group that a key of ``meta`` belongs to. Raises :class:`StoreDamaged` for a key without a group."""
+    """The group that a key of the ``meta`` column family belongs to. Raises :class:`StoreDamaged` for a key
+    without a group."""
     if len(key) != _GROUP_KEY.size:
         raise StoreDamaged(f"there is a key of {len(key)} bytes among the keys of replicas")
     return GroupId(_GROUP_KEY.unpack(key)[1])
@@ -132,7 +135,8 @@ def sealed(key: bytes, content: bytes) -> bytes:
 
 
 def opened(key: bytes, row: bytes) -> bytes:
-    """The content of a row of ``meta``. Raises :class:`StoreDamaged` if the checksum is wrong."""
+    """Verifies the checksum at the start of a row of the ``meta`` column family, and returns the rest of the
+    row. Raises :class:`StoreDamaged` if the checksum is wrong."""
     content = row[4:]
     if len(row) < 4 or _CRC.unpack_from(row)[0] != crc32c_extend(crc32c(key), content):
         raise StoreDamaged(f"the row {key!r} fails its checksum")
@@ -152,25 +156,28 @@ def encode_round(round_number: int, synced: int) -> bytes:
 
 
 def decode_round(row: bytes) -> RoundRow:
-    """The inverse of :func:`encode_round`; raises :class:`StoreDamaged`."""
+    """Decodes the first row of a write batch: the batch's number, and the number of the last batch that was
+    durable by then. Raises :class:`StoreDamaged` if the row is corrupt."""
     return RoundRow(*_unpack(_ROUND, ROUND_KEY, opened(ROUND_KEY, row)))
 
 
 def encode_replica(group: GroupId, replica: ReplicaId, epoch: int) -> bytes:
-    """Encodes the row with the id of a group's local replica, and its epoch: the number of the valid copy of
-    its state."""
+    """Encodes the row that has the id of a group's local replica, and ``epoch``, the number of the stored
+    copy of the group's state that is in use. A received snapshot is written as a new copy."""
     return sealed(replica_key(group), _REPLICA.pack(replica, epoch))
 
 
 def decode_replica(group: GroupId, row: bytes) -> tuple[ReplicaId, int]:
-    """The inverse of :func:`encode_replica`; raises :class:`StoreDamaged`."""
+    """Decodes the id of a group's local replica, and the number (epoch) of the stored copy of its state that
+    is in use. Raises :class:`StoreDamaged` if the row is corrupt."""
     key = replica_key(group)
     replica, epoch = _unpack(_REPLICA, key, opened(key, row))
     return ReplicaId(replica), epoch
 
 
 def hard_state_row(group: GroupId, state: HardState) -> tuple[bytes, bytes]:
-    """Key and row of a group's hard state. Made in one step, since almost every write has one."""
+    """Returns the key and the value that store a group's term, vote and commit index. Both are built in one
+    step for speed, since almost every write batch has such a row."""
     term, vote, commit = state
     covered = _HARD_STATE_ROW.pack(b"H", group, term, vote, commit)
     size = _GROUP_KEY.size
@@ -178,7 +185,8 @@ def hard_state_row(group: GroupId, state: HardState) -> tuple[bytes, bytes]:
 
 
 def decode_hard_state(group: GroupId, row: bytes) -> HardState:
-    """The inverse of :func:`hard_state_row`; raises :class:`StoreDamaged`."""
+    """Decodes a group's stored term, vote and commit index. Raises :class:`StoreDamaged` if the row is
+    corrupt."""
     key = hard_state_key(group)
     term, vote, commit = _unpack(_HARD_STATE, key, opened(key, row))
     return HardState(Term(term), ReplicaId(vote), Index(commit))
@@ -190,7 +198,8 @@ def encode_applied(group: GroupId, index: Index, membership: Membership) -> byte
 
 
 def decode_applied(group: GroupId, row: bytes) -> tuple[Index, Membership]:
-    """The inverse of :func:`encode_applied`; raises :class:`StoreDamaged`."""
+    """Decodes a group's stored applied index, and its membership at that index. Raises :class:`StoreDamaged`
+    if the row is corrupt."""
     key = applied_key(group)
     content = opened(key, row)
     if len(content) < _APPLIED.size:
@@ -203,12 +212,14 @@ def decode_applied(group: GroupId, row: bytes) -> tuple[Index, Membership]:
 
 
 def encode_base(group: GroupId, index: Index, term: Term) -> bytes:
-    """Encodes the index and term of the last entry that was cut from a group's log."""
+    """Encodes the index and term of the last entry that was deleted from the start of a group's log by
+    compaction."""
     return sealed(base_key(group), _BASE.pack(index, term))
 
 
 def decode_base(group: GroupId, row: bytes) -> tuple[Index, Term]:
-    """The inverse of :func:`encode_base`; raises :class:`StoreDamaged`."""
+    """Decodes the index and term of the last entry that was deleted from the start of a group's log by
+    compaction. Raises :class:`StoreDamaged` if the row is corrupt."""
     key = base_key(group)
     index, term = _unpack(_BASE, key, opened(key, row))
     return Index(index), Term(term)
@@ -221,17 +232,19 @@ def encode_staged(group: GroupId, epoch: int) -> bytes:
 
 
 def decode_staged(group: GroupId, row: bytes) -> int:
-    """The inverse of :func:`encode_staged`; raises :class:`StoreDamaged`."""
+    """Decodes the number (epoch) of the last copy of a group's state that was reserved for an incoming
+    snapshot. Raises :class:`StoreDamaged` if the row is corrupt."""
     key = staged_key(group)
     return _unpack(_EPOCH, key, opened(key, row))[0]
 
 
 def encode_tombstone(group: GroupId, replica: ReplicaId) -> bytes:
-    """Encodes the id of the last replica of a group that was destroyed."""
+    """Encodes the row with the id of a group's last replica that was destroyed on this node."""
     return sealed(tombstone_key(group), _TOMBSTONE.pack(replica))
 
 
 def decode_tombstone(group: GroupId, row: bytes) -> ReplicaId:
-    """The inverse of :func:`encode_tombstone`; raises :class:`StoreDamaged`."""
+    """Decodes the id of a group's last replica that was destroyed on this node. Raises :class:`StoreDamaged`
+    if the row is corrupt."""
     key = tombstone_key(group)
     return ReplicaId(_unpack(_TOMBSTONE, key, opened(key, row))[0])

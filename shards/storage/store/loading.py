@@ -52,7 +52,8 @@ def stored_replicas(meta: Reader) -> Iterator[StoredReplica]:
 
 
 def tombstones(meta: Reader) -> dict[GroupId, ReplicaId]:
-    """By group: the highest id of its replicas that were destroyed. Raises :class:`StoreDamaged`."""
+    """Returns, for each group, the highest id among its replicas that were destroyed on this node. Raises
+    :class:`StoreDamaged`."""
     by_group: dict[GroupId, ReplicaId] = {}
     for key, row in forward(meta.cursor(b"E"), b"D", b"E", 0):
         group = group_of_key(key)
@@ -61,11 +62,12 @@ def tombstones(meta: Reader) -> dict[GroupId, ReplicaId]:
 
 
 def check_logs(log: Reader, meta: Reader, replicas: dict[GroupId, StoredReplica]) -> dict[GroupId, LogEnds]:
-    """Reads all logs, and returns first and last entry of each. Blocks, about 2 s for a million entries.
+    """Checks the stored logs of all groups, and returns the index and term at both ends of each log. Blocks,
+    about 2 s for a million entries.
 
-    Raises :class:`StoreDamaged` unless every log belongs to a replica and has no gap, its last record and
-    those not yet applied have correct checksums, all entries that were cut had been applied, and the log
-    reaches the applied and the commit index.
+    Raises :class:`StoreDamaged` unless all of the following hold. Every log belongs to one of the
+    ``replicas`` and has no gap. Its last entry and its unapplied entries have correct checksums. Only applied
+    entries were compacted away. The log reaches the applied index and the commit index.
     """
     ends: dict[GroupId, LogEnds] = {}
     group: GroupId | None = None

@@ -43,7 +43,8 @@ class Notes(Protocol):
 
 
 class MemoryNotes:
-    """:class:`Notes` in memory."""
+    """An in-memory substitute for the file in which a node saves its groups' log times; see
+    :class:`Notes`."""
 
     __slots__ = ("data",)
 
@@ -89,14 +90,19 @@ class LogTimes:
         self._saved_ms = 0
 
     def tick(self, now_ms: int) -> None:
-        """Saves the node's total running time, at most every ``SAVED_MS``. Call it often."""
+        """Saves how long the node has run in total over all its starts, at most every ``SAVED_MS``. After a
+        restart, this tells how far the log time of idle groups had advanced. Call it often."""
         if self._since_ms is None or now_ms >= self._saved_ms + SAVED_MS:
             self._saved_ms = now_ms
             self._write(0, _Note(0, 0, 0, self._ran(now_ms)))
 
     def log_time_ms(self, group: GroupId, last: tuple[Term, Index], now_ms: int) -> int:
-        """The group's log time as far as it is known; 0 if it is not. ``last``: term and index of the last
-        entry in its log that carries a time."""
+        """Estimates a group's current log time, as its saved log time plus the node's running time since the
+        save.
+
+        ``last`` is the term and index of the group's last log entry that carries a time. Returns 0 if nothing
+        is saved, or if ``last`` has changed since the save.
+        """
         note = self._note(group)
         if note is None or last != (note.term, note.at):
             return 0
@@ -104,7 +110,11 @@ class LogTimes:
 
     def note(self, group: GroupId, last: tuple[Term, Index], log_time_ms: int, now_ms: int) -> None:
         """Saves a group's log time. The write is skipped if the last saved value, plus the node's running
-        time since then, lags behind by less than ``SLACK_MS``."""
+        time since then, lags behind by less than ``SLACK_MS``.
+
+        ``last`` is the term and index of the group's last log entry that carries a time. The saved value is
+        valid only until that changes.
+        """
         if self.log_time_ms(group, last, now_ms) + SLACK_MS <= log_time_ms:
             note = self._known[group] = _Note(*last, log_time_ms, self._ran(now_ms))
             self._write(group + 1, note)

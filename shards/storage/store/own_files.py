@@ -17,17 +17,19 @@ _OWN_FILES: Final = (*STORE_FILES, "unfinished", "view", "lock", RESERVE)
 
 
 def is_own_file(path: Path) -> bool:
-    """Whether a node has made this entry of its data directory."""
+    """Whether ``path`` is one of the files or subdirectories that a node itself creates in its data
+    directory, judged by its name."""
     return path.name.removesuffix(NEW_SUFFIX) in _OWN_FILES
 
 
 def is_written(name: str) -> bool:
-    """Whether a command may write to this entry of a data directory. An operator's files stay as they are."""
+    """Whether Quorate itself may write the file or subdirectory ``name`` of a data directory. False for files
+    that an operator has put there."""
     return is_own_file(Path(name)) or name.startswith(ASIDE)
 
 
 def is_entered(name: str) -> bool:
-    """Whether a command may write to or below this entry of a data directory. In addition to
-    :func:`is_written`, this accepts the directories of the host's additional nodes, and the store of a
-    database's cache."""
+    """Whether Quorate may write to the file or subdirectory ``name`` of a data directory, or to anything
+    below it. Besides the names that :func:`is_written` accepts, these are the directories of the additional
+    nodes of ``serve --processes``, and the local cache of a process that runs on PostgreSQL."""
     return is_written(name) or name == "rows" or (name.startswith("+") and name[1:].isdigit())

@@ -37,7 +37,8 @@ class WritePacer:
         self._refill_at = 0.0
 
     def is_due(self) -> bool:
-        """Whether to try the next write. Always True until a write is refused."""
+        """Whether RocksDB's write throttle is expected to accept the next write now. Always True until
+        RocksDB has refused a write."""
         if self._is_slowed:
             rate = self._rate()
             if rate is not None:

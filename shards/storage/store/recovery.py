@@ -26,8 +26,12 @@ _BINDING_FILE: Final = "rocksdict-config.json"
 
 
 def prepare(directory: StoreDirectory) -> bool:
-    """Returns whether the directory has a database. If its database has disappeared, marks the directory and
-    raises :class:`StoreDamaged`. Raises :class:`StoreFailed` if the disk fails."""
+    """Removes a crash's leftovers from a data directory before RocksDB opens it. Returns True if the
+    directory has a database, and False if one must be created.
+
+    If the database has disappeared, marks the directory as damaged and raises :class:`StoreDamaged`. Raises
+    :class:`StoreFailed` if the disk fails.
+    """
     try:
         shutil.rmtree(_view(directory), ignore_errors=True)
         if not directory.has_database:
@@ -49,8 +53,9 @@ def prepare(directory: StoreDirectory) -> bool:
 
 @contextmanager
 def view_without_log(directory: StoreDirectory) -> Iterator[Path]:
-    """A temporary directory with links to all files of the database except its write-ahead log. The tables
-    can be read there before the log is checked. Raises ``OSError``."""
+    """A temporary directory with links to all files of the database except its write-ahead log. RocksDB can
+    open its table (SST) files there without replaying a log that has not been checked yet. Raises
+    ``OSError``."""
     with _temporary(directory) as view:
         for path in directory.database.iterdir():
             if path.suffix == ".sst" or path.name.startswith(("CURRENT", "MANIFEST", "OPTIONS", "IDENTITY")):
@@ -60,8 +65,8 @@ def view_without_log(directory: StoreDirectory) -> Iterator[Path]:
 
 @contextmanager
 def view_of_options(directory: StoreDirectory, text: str) -> Iterator[Path]:
-    """A temporary directory with an options file of RocksDB, for options that rocksdict cannot set. Raises
-    ``OSError``."""
+    """Yields a temporary directory with a RocksDB options file that contains ``text``. Loading that file sets
+    the options for which the rocksdict binding has no setter. Raises ``OSError``."""
     with _temporary(directory) as view:
         (view / "OPTIONS-000001").write_text(text)
         (view / _BINDING_FILE).write_text('{"raw_mode": true, "prefix_extractors": {}}')
@@ -82,7 +87,10 @@ def _temporary(directory: StoreDirectory) -> Iterator[Path]:
 def missing_log(directory: StoreDirectory, oldest: int) -> str:
     """Returns an error message with advice if all files of the write-ahead log are missing; otherwise an
     empty string. A sound database always has such a file, because RocksDB deletes a log file only after it
-    has created the next. Raises ``OSError``."""
+    has created the next. Raises ``OSError``.
+
+    ``oldest`` is the number of the first log file that RocksDB needs; the advice names that file.
+    """
     if wal_files(directory.database):
         return ""
     return (
@@ -92,10 +100,11 @@ def missing_log(directory: StoreDirectory, oldest: int) -> str:
 
 
 def repair_log(directory: StoreDirectory, oldest: int) -> int:
-    """Checks the write-ahead log files from number ``oldest`` on, and cuts off a torn tail. Returns the round
-    that the database must have reached when it opens. Blocks.
+    """Checks the write-ahead log files from number ``oldest`` on, and truncates the incomplete writes that a
+    crash has left at the end. Returns the number of the last write batch that is known to have been synced,
+    which the opened database must contain. Blocks.
 
-    Marks the directory and raises :class:`StoreDamaged` if an acknowledged round is missing. Raises
+    Marks the directory as damaged and raises :class:`StoreDamaged` if a synced batch is missing. Raises
     :class:`StoreFailed` if the disk fails, or the whole log is gone.
     """
     try:
@@ -122,7 +131,8 @@ def _view(directory: StoreDirectory) -> Path:
 
 
 def _cut(path: Path, offset: int, later_files: Sequence[Path]) -> None:
-    """Cuts the log at ``offset`` in the file ``path``, and sets later files aside."""
+    """Truncates the write-ahead log file ``path`` at ``offset``, and renames the ``later_files`` so that
+    RocksDB ignores them."""
     for later in reversed(later_files):
         later.rename(later.with_name(later.name + TORN_SUFFIX))
     descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)

@@ -81,7 +81,8 @@ except ModuleNotFoundError:
 
 _MIB: Final = 1 << 20
 OPEN_TABLES_MAX: Final = 512
-"""Files of tables to keep open, if the limit on open files allows."""
+"""The maximum number of table (SST) files that RocksDB keeps open. The process's limit on open files may
+lower it."""
 _OPTIONS: Final = """\
 [Version]
 rocksdb_version=9.0.0
@@ -112,7 +113,7 @@ class StoreSettings:
     """Total size of the write-ahead log. Above it, RocksDB writes the oldest buffers to tables. A smaller log
     opens faster."""
     background_jobs: int = 2
-    """Flushes and compactions at a time."""
+    """How many flushes and compactions RocksDB may run at the same time."""
     owns_process: bool = False
     """Whether this is the process's only RocksDB database. If so, the compaction threads, which all databases
     share, get a lower priority."""
@@ -122,7 +123,7 @@ class StoreSettings:
     """Whether an offline command uses the store, rather than a running node. A full disk then raises
     :class:`StoreFull`. A node waits for space instead, and reports that; a command would hang."""
     reclaims: bool = True
-    """Whether a thread compacts where rows were removed."""
+    """Whether a background thread compacts the key ranges in which many rows were deleted."""
 
 
 OFFLINE: Final = StoreSettings(is_offline=True, reclaims=False)
@@ -166,7 +167,7 @@ class RocksStore:
         """Opens the directory's database, and creates it the first time. Blocks, about 30 ms for each
         megabyte of the write-ahead log and 2 s for each million log entries of the groups.
 
-        Raises :class:`StoreDamaged`, after marking the directory, or :class:`StoreFailed`.
+        Raises :class:`StoreDamaged`, after marking the directory as damaged, or :class:`StoreFailed`.
         """
         settings = settings or StoreSettings()
         _THREADS.opening(directory.database)
@@ -213,7 +214,8 @@ class RocksStore:
         return store
 
     def _begin(self) -> None:
-        """Writes a new database's first batch, with the directory's id, durably."""
+        """Initializes a new database: writes and syncs a first batch with the store's id, which ties the
+        database to its data directory."""
         first = WriteBatch(raw_mode=True)
         first.put(ROUND_KEY, encode_round(0, 0), self._handles[META])
         first.put(STORE_KEY, sealed(STORE_KEY, self._directory.store_id), self._handles[META])
@@ -243,8 +245,9 @@ class RocksStore:
         self._last_round = self._synced = last.round
 
     def load(self) -> None:
-        """Prepares the store for a new engine: checks all logs, finds their ends, and forgets a batch that
-        was refused. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
+        """Prepares the store for a new engine: checks the logs of all groups, finds their first and last
+        entries, and discards any write batch that still waits for a retry. Raises :class:`StoreFailed`,
+        :class:`StoreDamaged`."""
         replicas = {replica.identity.group: replica for replica in stored_replicas(self._meta_reader)}
         self._refused, self._logs = (
             None,
@@ -273,11 +276,11 @@ class RocksStore:
 
     def write(self, batch: Batch) -> bool:
         """Writes a batch without syncing it; takes about 30 µs for the entries of 16 groups. Returns False if
-        RocksDB refuses the write because it is behind, or if the disk is full. The caller then tries the same
-        batch again, before any other.
+        RocksDB refuses the write because its flushes or compactions are behind, or if the disk is full. The
+        caller then tries the same batch again, before any other.
 
-        Raises :class:`StoreFailed`, :class:`StoreDamaged`. If the store is offline, a full disk raises
-        :class:`StoreFull`.
+        Raises :class:`StoreFailed`, :class:`StoreDamaged`. If a command such as ``quorate recover`` uses the
+        store, rather than a running node, a full disk raises :class:`StoreFull`.
         """
         if not isinstance(batch, RocksBatch):
             raise InvariantViolation("a batch of another store")
@@ -338,9 +341,13 @@ class RocksStore:
         return True
 
     def _is_retry_pointless(self) -> bool:
-        """Whether retrying a refused write is pointless, because an offline command uses the store and a
-        background flush or compaction has failed. RocksDB then fails the next write with the cause, unless
-        the cause is a compaction that lacked space."""
+        """Whether to stop waiting for RocksDB to accept a throttled write. That is so if a background flush
+        or compaction has failed while a command such as ``quorate recover`` uses the store. Unlike a running
+        node, a command must fail rather than wait.
+
+        RocksDB reports the background error on the next write, unless the error is that a compaction lacked
+        space. In that case it only keeps refusing writes.
+        """
         return self._is_offline and _number(self._database, "background-errors") > 0
 
     def _full(self) -> StoreFull:
@@ -381,9 +388,9 @@ class RocksStore:
 
     def sync(self) -> None:
         """Makes every written batch durable. Blocks, and lets other threads run. On a full disk a running
-        node waits here for space, whereas an offline command gets :class:`StoreFull`. Raises
-        :class:`StoreFailed`; then all writes since the last sync may be lost, even if a later sync
-        succeeds."""
+        node waits here for space, whereas a command that works on a stopped node's store gets
+        :class:`StoreFull`. Raises :class:`StoreFailed`; then all writes since the last sync may be lost, even
+        if a later sync succeeds."""
         if not self._is_offline and not self.space.wait_for_room():
             raise StoreFailed("the node stops while its disk is full")
         try:
@@ -394,7 +401,8 @@ class RocksStore:
             raise StoreFailed(f"the sync failed: {error}") from error
 
     def synced(self, round_number: int) -> None:
-        """Notes that this round and all before it are durable. The next batches record it."""
+        """Notes that the write batches up to ``round_number`` are durable. Later batches store this number,
+        so that a restart can detect the loss of synced data."""
         if round_number > self._last_round:
             raise InvariantViolation(f"round {round_number} cannot be synced: {self._last_round} is the last")
         self._synced = max(self._synced, round_number)
@@ -404,8 +412,8 @@ class RocksStore:
         return list(stored_replicas(self._meta_reader))
 
     def tombstones(self) -> Mapping[GroupId, ReplicaId]:
-        """By group: the highest id of its replicas that were destroyed here. Raises :class:`StoreFailed`,
-        :class:`StoreDamaged`."""
+        """Returns, for each group, the highest id among its replicas that were destroyed on this node. Raises
+        :class:`StoreFailed`, :class:`StoreDamaged`."""
         return tombstones(self._meta_reader)
 
     def log(self, group: GroupId) -> GroupLog:
@@ -418,18 +426,26 @@ class RocksStore:
         return log
 
     def state(self, group: GroupId, epoch: int) -> StateView:
-        """A group's state, as written so far."""
+        """Returns a live view of a group's stored rows, which also shows later writes.
+
+        ``epoch`` selects one of the numbered copies of the group's state. A received snapshot is stored as a
+        new copy.
+        """
         return GroupRows(self._state_reader, group, epoch)
 
     def state_snapshot(self, group: GroupId, epoch: int) -> StateView:
-        """A group's state as it is now. Later writes do not change it. May be read on any thread, by one at a
-        time, until the store closes."""
+        """Returns a view of a group's stored rows as they are now, which later writes do not change. Any
+        thread may read it until the store closes, but only one thread at a time.
+
+        ``epoch`` selects one of the numbered copies of the group's state. A received snapshot is stored as a
+        new copy.
+        """
         # This uses a cursor, since scans of rocksdict's snapshots show later writes.
         return GroupSnapshot(self._state_reader.cursor(state_end(group, epoch)), group, epoch)
 
     def failure(self, error: Exception) -> Exception:
-        """Turns an error of rocksdict into the exception that the store raises. If it means damage, marks the
-        directory."""
+        """Turns an error of rocksdict into the exception that the store raises. If the error means that files
+        are corrupt or missing, also marks the data directory as damaged."""
         if isinstance(error, StoreFailed | StoreDamaged):
             return error
         text = str(error)
@@ -513,7 +529,7 @@ class _Live:
 
 
 class _Compactor:
-    """Runs the reclaimer's compactions in RocksDB; see
+    """Runs the RocksDB compactions that free the space of deleted rows; see
     :class:`quorate.shards.storage.store.reclaiming.reclaimer.Compactor`."""
 
     __slots__ = ("_families", "_listed", "_space")
@@ -549,7 +565,7 @@ class _Compactor:
         return not before or not before.issubset(self.tables(family))
 
     def cancel(self) -> None:
-        """Ends all flushes and compactions, without waiting for them."""
+        """Permanently stops RocksDB's background flushes and compactions, without waiting for them to end."""
         self._families[STATE].cancel_all_background(False)
 
     def _flush(self, family: int) -> bool:
@@ -604,9 +620,9 @@ def _is_refusal(error: Exception) -> bool:
 
 
 def _is_pause(error: Exception) -> bool:
-    """Whether RocksDB takes no writes because the disk was full when it wrote a table. It tries again every
-    few seconds by itself. A write to its own log that failed is another matter: it cannot go on after that.
-    """
+    """Whether ``error`` means that RocksDB has only paused writes, because the disk was full when it wrote a
+    table file. RocksDB retries that by itself every few seconds. Returns False for a failed write to the
+    write-ahead log, from which RocksDB cannot recover."""
     text = str(error)
     return _NO_SPACE in text and ".log:" not in text
 
@@ -651,8 +667,8 @@ def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, i
 
 
 def _bound_open_files(options: Options) -> None:
-    """Limits the tables to half of the file descriptors that the process has left. By default RocksDB keeps
-    all tables open."""
+    """Limits RocksDB's open table (SST) files to half of the file descriptors that the process has left. By
+    default RocksDB keeps all these files open."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     left = math.inf if limit == resource.RLIM_INFINITY else limit - len(os.listdir("/dev/fd"))
     most = int(min(OPEN_TABLES_MAX, max(0, left // 2)))
@@ -693,8 +709,8 @@ def _set_family(options: Options, cache: Cache, write_buffer_bytes: int, reserve
 
 
 def _oldest_log(directory: StoreDirectory) -> int:
-    """Number of the oldest write-ahead log file that RocksDB still needs. Older ones, which a killed process
-    may leave behind, are in tables already."""
+    """Number of the oldest write-ahead log file that RocksDB still needs. A killed process may leave older
+    log files behind, but their content is already in table (SST) files."""
     try:
         with view_without_log(directory) as view:
             database = _read_only(view)
@@ -713,7 +729,8 @@ def _read_only(view: Path) -> Rdict:
 
 
 class StoredTables:
-    """The tables of a stopped node's database, without its write-ahead log."""
+    """Read access to the table (SST) files of a stopped node's database. Writes that are only in the
+    write-ahead log are not visible."""
 
     def __init__(self, database: Rdict) -> None:
         self._database: Final = database
@@ -737,8 +754,8 @@ class StoredTables:
 
 @contextmanager
 def reading_tables(directory: StoreDirectory) -> Iterator[StoredTables]:
-    """Opens the tables of a stopped node for reading. If damage is found, the directory is not marked as
-    damaged. Raises :class:`StoreDamaged` and :class:`StoreFailed`."""
+    """Opens the RocksDB table (SST) files of a stopped node for reading. If damage is found, the directory is
+    not marked as damaged. Raises :class:`StoreDamaged` and :class:`StoreFailed`."""
     with view_without_log(directory) as view:
         try:
             database = _read_only(view)
@@ -756,7 +773,8 @@ def _read_failure(error: Exception) -> Exception:
 
 
 def _open_failure(directory: StoreDirectory, error: Exception) -> Exception:
-    """The error to raise if RocksDB does not open. An existing database with a missing part is damaged."""
+    """Returns the exception to raise when RocksDB fails to open with ``error``. If an existing database is
+    corrupt or lacks a file or column family, also marks the directory as damaged."""
     text = str(error)
     lacks = "does not exist" in text or "olumn famil" in text
     if directory.has_database and (_is_damage(text) or lacks):

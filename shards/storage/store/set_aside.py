@@ -18,8 +18,8 @@ from quorate.shards.storage.store.small_file import NEW_SUFFIX, sync_directory, 
 
 
 def delete_store(data: Path, *, for_new_node: bool) -> Path | None:
-    """Deletes the store of a node that the cluster has removed, and the stores of its host's additional
-    nodes.
+    """Deletes the store of a node that the cluster has removed, and the stores of the additional nodes that
+    ``serve --processes`` ran in its subdirectories.
 
     An operator's files, such as backups, are kept. With ``for_new_node`` they are moved into a subdirectory,
     because a new node refuses a directory with foreign files. Returns the directory that has the kept files,
@@ -56,14 +56,18 @@ def remove_if_empty(directory: Path) -> None:
 
 
 def stores_set_aside(data: Path) -> list[Path]:
-    """The stores that were set aside in a data directory."""
+    """Returns the ``set-aside*`` subdirectories of a data directory. They keep unusable stores, or an
+    operator's files, that were moved out of a node's way instead of being deleted."""
     return sorted(data.glob(f"{ASIDE}*"))
 
 
 def set_first_aside(data: Path) -> None:
-    """Moves the store of a host's first node into a subdirectory of ``data``, and marks the recovery as
-    unfinished. Other files and the stores of the host's additional nodes stay. After an interruption, a
-    second call moves the rest. Raises ``OSError`` and ``DirectoryRefused``."""
+    """Moves the store in ``data``, which ``quorate recover`` cannot use, into a subdirectory instead of
+    deleting it. Marks the recovery as unfinished, so that no node starts in the emptied directory.
+
+    Other files stay, and so do the stores of the additional nodes of ``serve --processes``. After an
+    interruption, a second call moves the rest. Raises ``OSError`` and ``DirectoryRefused``.
+    """
     lock = lock_directory(data)
     try:
         write_small_file(data / "unfinished", {})  # Else `serve` could bootstrap an empty cluster here.
@@ -81,9 +85,12 @@ def set_first_aside(data: Path) -> None:
 
 
 def set_further_aside(path: Path) -> bool:
-    """Sets aside the store of one of a host's additional nodes, by renaming its directory or the link to it.
-    A mount point cannot be renamed, so it is marked as removed, which makes ``serve`` leave it alone; the
-    result is then False. Raises ``OSError`` and ``DirectoryRefused``."""
+    """Takes the store of an additional node of ``serve --processes`` out of use without deleting it. Renames
+    its directory ``path``, or the link to it, and returns True.
+
+    A mount point cannot be renamed. Its node is marked as removed instead, so that ``serve`` leaves it alone,
+    and the result is False. Raises ``OSError`` and ``DirectoryRefused``.
+    """
     lock = lock_directory(path)
     try:
         path.rename(_unused(path.parent, path.name))

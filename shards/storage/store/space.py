@@ -68,7 +68,8 @@ class DiskSpace:
     def __init__(
         self, directory: Path, *, keeps: bool = False, now: Callable[[], float] = time.monotonic
     ) -> None:
-        """``keeps`` says whether to reserve space with a ballast file. The attribute may be changed later."""
+        """``keeps`` says whether to keep a ballast file: a placeholder that is deleted to free space when the
+        disk is full. The attribute ``keeps`` may be changed later."""
         self._directory: Final = directory
         self._file: Final = directory / FILE
         self.keeps = keeps
@@ -141,8 +142,8 @@ class DiskSpace:
 
     @property
     def must_keep(self) -> bool:
-        """Whether the ballast file should be created now: it is wanted, does not exist, and the disk has
-        enough space for it."""
+        """Whether to create the ballast file now, a placeholder that is deleted to free space when the disk
+        is full. True if that file is enabled, does not exist yet, and the disk has enough space for it."""
         if not hasattr(os, "posix_fallocate"):
             return False
         return self.keeps and self.free >= 2 * self.reserve and not self._file.exists()
@@ -161,15 +162,16 @@ class DiskSpace:
             os.close(descriptor)
 
     def _release_in_time(self) -> bool:
-        """Deletes the ballast file once the disk has been full for a while. Returns whether that has freed
-        space."""
+        """Deletes the ballast file, which only reserves space, once the disk has been full for a while.
+        Returns whether that has freed space."""
         now = self._now()
         if self._short_since_s is None:
             self._short_since_s = now
         return now - self._short_since_s >= _RELEASE_S and self._release()
 
     def _release(self) -> bool:
-        """Deletes the ballast file. Returns whether that has freed space."""
+        """Deletes the ballast file, which only reserves space for when the disk is full. Returns whether that
+        has freed space."""
         with suppress(FileNotFoundError):
             had = self._file.stat().st_size > 0
             self._file.unlink()

@@ -31,7 +31,7 @@ class StoreWriter:
         """The batches that wait to be written, in order: exactly those with ``_written < number < _next``."""
         self._waits: deque[tuple[int, list[SyncWait]]] = deque()
         self.syncs = 0
-        """Syncs of the store's log since this start."""
+        """How many syncs of the store have finished since this writer was created."""
 
     @property
     def next_round(self) -> int:
@@ -55,7 +55,8 @@ class StoreWriter:
 
     @property
     def is_stalled(self) -> bool:
-        """Whether a batch that the store refused still waits."""
+        """Whether a write batch waits for a retry, because the store is throttling writes or the disk is
+        full."""
         return bool(self._refused)
 
     @property
@@ -64,7 +65,7 @@ class StoreWriter:
         return self._store.log_times
 
     def batch(self) -> Batch:
-        """A batch with the next number."""
+        """Returns an empty write batch with the next round number."""
         return self._store.batch(self._next)
 
     def write(self, batch: Batch, waits: list[SyncWait]) -> bool:
@@ -101,7 +102,8 @@ class StoreWriter:
         self._waits.append((self._next - 1, []))
 
     def retry(self) -> bool:
-        """Writes refused batches, in order. Returns whether all are written."""
+        """Retries, in order, the write batches that the store could not accept earlier. Returns whether all
+        are written now."""
         while self._refused:
             number, batch = self._refused[0]
             if not self._store.write(batch):
@@ -133,9 +135,12 @@ class StoreWriter:
             self._store.synced(number)
 
     def prove(self, number: int) -> None:
-        """Releases the linearizable reads that wait for the sync of the batches up to ``number``, before that
-        sync ends. Such reads only need to know that no other process has taken over the database, so call
-        this once the store has confirmed that."""
+        """Lets :meth:`due` return the linearizable reads that wait for the sync of the write batches up to
+        ``number``, before that sync ends.
+
+        On PostgreSQL, a read waits for a sync only as proof that no other process has taken over the
+        database. Call this once the store has confirmed that in another way.
+        """
         reads = [
             wait.take_reads()
             for round_number, waits in self._waits
@@ -155,6 +160,7 @@ class StoreWriter:
 
 
 def _have_reads(waits: list[SyncWait]) -> bool:
-    """Whether ``waits`` include linearizable reads that wait for a sync. Such reads need a write batch of
-    their own, even an empty one: the sync of an earlier batch may have begun before they arrived."""
+    """Whether ``waits`` include linearizable reads that wait for a sync, which on PostgreSQL proves that no
+    other process has taken over. Such reads need a write batch of their own, even an empty one: the sync of
+    an earlier batch may have begun before they arrived."""
     return any(wait.reads is not None for wait in waits)

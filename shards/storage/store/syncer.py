@@ -27,7 +27,8 @@ class Durable(Protocol):
 
 
 class EventLoop(Protocol):
-    """Takes calls from other threads; see :class:`quorate.router.links.network.Poller`."""
+    """The part of an event loop that lets other threads schedule calls on it; see
+    :class:`quorate.router.links.network.Poller`."""
 
     def run_sync_soon(self, call: Callable[..., object], *args: Any) -> None:
         """Runs ``call`` on the loop's thread. May be called from any thread."""
@@ -57,8 +58,8 @@ class SyncRequests:
     # --- On the loop's thread -----------------------------------------------------------------------
 
     def request(self, round_number: int) -> None:
-        """Requests a sync of everything written so far, up to ``round_number``. After a failure or
-        :meth:`close` there is no answer."""
+        """Requests a sync of everything written so far, up to ``round_number``. The ``done`` callback reports
+        its completion, unless a sync has failed or :meth:`close` was called."""
         if self._last is None:
             self._is_new = True
             self._begun.acquire(blocking=False)
@@ -67,13 +68,17 @@ class SyncRequests:
 
     def begin(self) -> None:
         """Waits until the requested sync begins, about 50 µs and at most ``BEGIN_S``. Returns at once if
-        another sync was running at the request."""
+        another sync was running at the request.
+
+        Waiting releases the GIL. Otherwise the event loop's further work would delay the start of the sync
+        thread.
+        """
         if self._is_new:
             self._is_new = False
             self._begun.acquire(timeout=BEGIN_S)
 
     def close(self) -> None:
-        """Tells the thread that no request follows."""
+        """Tells the sync thread to stop after the syncs that were already requested."""
         self._queue.put(None)
 
     def _finish(self, round_number: int) -> object:
@@ -112,7 +117,8 @@ class SyncRequests:
 
 
 class SyncThread(SyncRequests):
-    """The :class:`quorate.shards.replica.interfaces.store.Syncer` of a node with a disk.
+    """The thread that syncs a node's store to its disk on request; see
+    :class:`quorate.shards.replica.interfaces.store.Syncer`.
 
     ``failed`` is called on the loop's thread once, with the error of the first sync that fails, and no sync
     follows. A second try could succeed without the data, since the system may have dropped the pages that it

@@ -27,11 +27,12 @@ class Part(NamedTuple):
     """The number of rows that were read; None for the write-ahead log, whose rows are not counted."""
     bytes: int
     fault: str
-    """The first fault; empty if there is none."""
+    """A description of the first damage found; empty if there is none."""
 
 
 def verify(path: Path, progress: Callable[[int], object]) -> list[Part]:
-    """Reads all data in a node's directory. ``progress`` gets the number of rows read so far. Blocks.
+    """Reads all data in a stopped node's directory and verifies its checksums. Returns one result for each
+    column family, and one for the write-ahead log. ``progress`` gets the number of rows read so far. Blocks.
 
     Raises :class:`DirectoryRefused` if the directory is in use or belongs to no node, and
     :class:`StoreDamaged` if it is marked as damaged or its tables cannot be opened. Raises ``StoreFailed``
@@ -51,7 +52,10 @@ def verify(path: Path, progress: Callable[[int], object]) -> list[Part]:
 
 def _read_rows(tables: StoredTables, family: int, before: int, progress: Callable[[int], object]) -> Part:
     """Reads and verifies all rows of a column family. RocksDB checks each block's checksum. Log entries and
-    rows of ``meta`` have checksums of their own, which are checked too."""
+    rows of ``meta`` have checksums of their own, which are checked too.
+
+    ``progress`` is called regularly with the number of rows read, counted on from ``before``.
+    """
     rows = size = 0
     fault = ""
     try:
@@ -70,8 +74,8 @@ def _read_rows(tables: StoredTables, family: int, before: int, progress: Callabl
 
 
 def _read_log(directory: StoreDirectory, oldest: int) -> Part:
-    """Verifies the write-ahead log. A torn tail does not count as damage, because its writes were never
-    acknowledged."""
+    """Verifies the write-ahead log files from number ``oldest`` on. Incomplete writes that a crash has left
+    at the end do not count as damage, because they were never acknowledged."""
     report = check_wal(directory.database, oldest)
     size = sum(path.stat().st_size for path in wal_files(directory.database))
     fault = f"round {report.lost} was synced but is missing ({report.fault})" if report.is_damage else ""

@@ -21,7 +21,8 @@ class Reader(Protocol):
         """The row's value, or None."""
 
     def cursor(self, end: bytes) -> Cursor:
-        """A new cursor for keys before ``end``. The caller moves it to its first key."""
+        """A new cursor for keys before ``end``. The cursor has no position yet, so the caller must seek
+        first."""
 
 
 class GroupRows:
@@ -51,8 +52,8 @@ class GroupRows:
 class GroupSnapshot:
     """A group's state at one moment; see :class:`quorate.shards.replica.interfaces.store.StateView`.
 
-    May be read on any thread, by one at a time. All reads share one cursor, since RocksDB cannot copy it. So
-    a scan has to move the cursor back if another read has moved it.
+    Any thread may read it, but only one thread at a time. All reads share one cursor, since RocksDB cannot
+    copy it. So a scan has to move the cursor back if another read has moved it.
     """
 
     __slots__ = ("_cursor", "_end", "_prefix")
@@ -128,8 +129,12 @@ def _row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
 
 
 def backward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tuple[bytes, bytes]]:
-    """The rows of :func:`forward` in reverse order. The cursor has no lower bound, since rocksdict's setter
-    for it sets the upper one. So this compares each key with ``begin``."""
+    """Yields the rows with ``begin <= key < stop`` in descending order, without the first ``cut`` bytes of
+    each key.
+
+    Each key is compared with ``begin`` here, because rocksdict's setter for an iterator's lower bound wrongly
+    sets the upper bound.
+    """
     this_scan = object()
     try:
         cursor.iterator.seek_for_prev(stop)
@@ -150,7 +155,8 @@ def backward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tu
 
 
 class LogEnds(NamedTuple):
-    """First and last entry of a stored log."""
+    """The bounds of a stored log: the index and term of the entry before its first entry, and of its last
+    entry."""
 
     base: Index
     """The last entry that was cut from the log; 0 if none was. The log has exactly the entries with
@@ -162,7 +168,8 @@ class LogEnds(NamedTuple):
 
 
 class GroupLog:
-    """A group's log; see :class:`quorate.raftgroup.types.LogReader`. Keeps first and last entry in memory."""
+    """A group's log; see :class:`quorate.raftgroup.types.LogReader`. The indexes and terms at both ends of
+    the log are kept in memory."""
 
     __slots__ = ("_base_term", "_damaged", "_first", "_group", "_last", "_last_term", "_reader")
 
@@ -178,7 +185,7 @@ class GroupLog:
         self._last_term = ends.last_term
 
     def first_index(self) -> Index:
-        """Index of the first entry that was not cut; 1 if none was."""
+        """Returns the index at which the stored log begins; 1 if the log was never compacted."""
         return self._first
 
     def last_index(self) -> Index:
@@ -186,8 +193,8 @@ class GroupLog:
         return self._last
 
     def term(self, index: Index) -> Term:
-        """Term of a stored entry, or of the one before the first; 0 for index 0. Raises ``StoreFailed``,
-        ``StoreDamaged``."""
+        """Returns the term of the entry at ``index``, which must be stored or directly precede the first
+        stored entry. The term of index 0 is 0. Raises ``StoreFailed``, ``StoreDamaged``."""
         if index == self._last:
             return self._last_term
         if index == self._first - 1:
@@ -229,8 +236,9 @@ class GroupLog:
         self._last_term = last.term
 
     def was_cut(self, index: Index, term: Term, *, keep: bool) -> None:
-        """Records that a written batch has cut the log up to ``index``. Unless ``keep`` is true, the log is
-        now empty."""
+        """Updates the log's cached bounds after a write batch has deleted the entries up to ``index``, whose
+        term is ``term``. If ``keep`` is false, the later entries were deleted too, and the log is now
+        empty."""
         self._first = Index(index + 1)
         self._base_term = term
         if not keep or index == self._last:

@@ -59,7 +59,8 @@ class WalFault(NamedTuple):
 
 
 class WalReport(NamedTuple):
-    """The state of a write-ahead log."""
+    """The result of checking a write-ahead log: where it first becomes unreadable, if anywhere, and which
+    write batches it contains around that place."""
 
     fault: str | None
     """Place and kind of the first fault; None if there is none."""
@@ -96,7 +97,8 @@ class WalReport(NamedTuple):
 
 def check_wal(directory: Path, oldest: int = 0) -> WalReport:
     """Checks the write-ahead log files in ``directory`` from number ``oldest`` on. The content of older files
-    is in tables already. Changes nothing. Blocks, about 0.3 s for 100 MB. Raises ``OSError``."""
+    is already in RocksDB's table (SST) files. Changes nothing. Blocks, about 0.3 s for 100 MB. Raises
+    ``OSError``."""
     check = _Check()
     for path in wal_files(directory):
         if int(path.stem) >= oldest:
@@ -134,7 +136,7 @@ class _Check:
         self.padded: list[tuple[Path, int]] = []
 
     def read(self, path: Path) -> None:
-        """Reads the next file."""
+        """Checks the next file of the write-ahead log, and adds the findings to this object's fields."""
         if self.fault is not None:
             self.later_files.append(path)
         self._end = 0

@@ -37,7 +37,8 @@ class Compactor(Protocol):
         Blocks. Returns False if that is not possible now."""
 
     def cancel(self) -> None:
-        """Makes :meth:`compact` return, and ends all flushes and compactions for good."""
+        """Interrupts a running :meth:`compact`, and permanently stops RocksDB's background flushes and
+        compactions. Call it only when the store closes."""
 
 
 class Reclaimer:

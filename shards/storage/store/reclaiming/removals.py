@@ -67,7 +67,8 @@ class Removals:
     __slots__ = ("_bounds", "_rows", "_tables")
 
     def __init__(self, tables: Sequence[TableFile]) -> None:
-        """Begins with the tombstones that an earlier process has left in ``tables``."""
+        """Initializes the counts of deleted rows from the deletion markers (tombstones) that RocksDB's
+        existing table files contain."""
         self._tables: Sequence[TableFile] = ()
         self._bounds: list[bytes] = [b"", KEYS_END]
         self._rows: dict[int, float] = {}
@@ -131,9 +132,10 @@ class Removals:
         return self._take(span) if paid >= self._upper_bytes() + lower_bytes else None
 
     def take_urgent(self, free_bytes: int) -> Span | None:
-        """On a full disk: returns the key range with the most deleted rows for compaction, and resets its
-        counts. One deleted row is enough, since it may be large. Returns None if no rows were deleted, or if
-        only a few were and the compaction may need more than ``free_bytes``."""
+        """Chooses what to compact when the disk is nearly full. Returns the key range with the most deleted
+        rows, and resets that range's count of them. One deleted row is enough, since it may be large. Returns
+        None if no rows were deleted, or if only a few were and the compaction may need more than
+        ``free_bytes``."""
         span = self._densest()
         if span is None or (span.rows < RANGE_ROWS and self._upper_bytes() > free_bytes):
             return None

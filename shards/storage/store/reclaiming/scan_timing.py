@@ -15,7 +15,7 @@ takes about a microsecond."""
 
 
 class ScanTiming:
-    """Times a sample of a store's scans."""
+    """Times a sample of a store's scans, to estimate how much time scans lose on skipping deleted rows."""
 
     __slots__ = ("_scans", "lost_s")
 
