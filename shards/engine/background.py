@@ -52,8 +52,9 @@ class Jobs:
         )
 
     def answer_handlers(self) -> dict[int, Callable[[Origin, bytes], None]]:
-        """Returns, by ``NodePart``, the handler for the answers to the requests that each background job
-        sends to groups."""
+        """Returns the functions that handle groups' answers to the background jobs' requests. Each key is a
+        ``NodePart``: the number with which a job labels its requests, so that the answers find their way
+        back."""
         return {
             NodePart.LOOKUPS: self.lookups.answered,
             NodePart.OPENINGS: self.lookups.answered,
@@ -66,7 +67,8 @@ class Jobs:
         }
 
     def tick(self, now_ms: int) -> None:
-        """Ticks the jobs that work on the state of groups."""
+        """Ticks the jobs that open and delete partitions, compare replicas, confirm the feature level and
+        move slots."""
         self.lookups.tick()
         self.deletions.tick(now_ms)
         self.digests.tick()

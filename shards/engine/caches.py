@@ -28,7 +28,8 @@ class Caches:
     def __init__(
         self, context: NodeContext, *, budget: CacheBudget, write: Callable[[int, list[GroupId]], bool]
     ) -> None:
-        """``write`` writes the state of groups at once, and returns whether the store has taken it."""
+        """``budget`` is the memory limit that all groups' caches share. ``write(now_ms, groups)`` flushes
+        groups before their caches are trimmed, and returns whether the store has accepted the write."""
         self._budget: Final = budget
         self._log_bytes_max: Final = context.settings.log_cache_bytes
         self._groups: Final = context.groups

@@ -57,7 +57,8 @@ _OF_WATCHES: Final = frozenset((FrameKind.WATCH, FrameKind.CREDIT, FrameKind.UNW
 
 
 class Dispatch:
-    """Dispatches frames and sections. A client's mistake closes only its own connection."""
+    """Passes clients' frames and peers' sections to the components that handle them. A client that violates
+    the protocol loses its connection, and other clients are not affected."""
 
     def __init__(
         self,
@@ -76,7 +77,8 @@ class Dispatch:
     ) -> None:
         """``administer`` handles admin frames, and ``watch`` handles the frames of watches. ``sections`` maps
         kinds of peer sections to their handlers in other parts of the node. ``describe`` returns the node's
-        status. ``ask_hashes`` starts collecting the replicas' state hashes for a status request."""
+        status. ``ask_hashes`` starts collecting the replicas' state hashes for a status request. This object
+        records in ``sessions`` which session id each client connection uses."""
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups
@@ -94,15 +96,16 @@ class Dispatch:
         self._sections: Final = sections
         self._sent_map: tuple[int, dict[GroupId, NodeId]] = (-1, {})
         self._encoded_map = b""
-        """The map as it was last sent, encoded."""
+        """The encoded shard map that was last sent to a client."""
         self._status_requests: list[tuple[int, int]] = []
-        """Requests for status in this round, which all get one answer at its end."""
+        """The (connection, request number) of this round's status requests. All get the same answer at the
+        end of the round."""
         self.keepalives: Final = WaitingKeepalives()
 
     # --- Clients ------------------------------------------------------------------------------------
 
     def frame(self, now_ms: int, connection: int, kind: int, payload: bytes) -> None:
-        """Handles a client's frame. One that comes from a closed connection is dropped."""
+        """Handles a client's frame, or drops the frame if its connection is already closed."""
         guard = self._access.guard(connection)
         if guard is None:
             return
@@ -134,7 +137,8 @@ class Dispatch:
             self._refuse(connection, contain(self._outbox.alarm, "a client's frame", fault))
 
     def begin_keepalives(self, now_ms: int) -> None:
-        """Handles all buffered keepalives, once the earliest of their deadlines has come."""
+        """Handles the keepalives that were buffered in order to confirm them in one batch. Does nothing until
+        a keepalive has waited as long as its client allows, or the buffer is full."""
         if now_ms >= self.keepalives.due_ms:
             for connection, payload in self.keepalives.take():
                 self.frame(now_ms, connection, FrameKind.KEEPALIVE, payload)
@@ -256,11 +260,13 @@ class Dispatch:
     def answer_status(
         self, connection: int, request: int, hashes: list[Hash], missing: list[list[int]]
     ) -> None:
-        """Answers a STATUS_REQUEST for the hashes of replicas."""
+        """Answers a client that asked for the node's status with the hashes of all replicas' states.
+        ``missing`` lists ``[group, node]`` for each replica whose hash did not arrive."""
         self._send_status([(connection, request)], {"hashes": hashes, "hashes_missing": missing})
 
     def _send_status(self, asked: list[tuple[int, int]], more: Hashes) -> None:
-        """Sends the status, with ``more`` fields, to all connections that have asked for it."""
+        """Sends the node's status, with the extra fields in ``more``, as the answer to each (connection,
+        request number) in ``asked``."""
         try:
             value = encode_status({**self._describe(), **more})
         except Exception as error:
@@ -332,9 +338,12 @@ def _is_number(item: Any) -> bool:
 
 
 def _decode_keepalive(envelope: list[Any]) -> tuple[int, bytes, list[list[Any]]]:
-    """Decodes a client's keepalive: its number, the session id, and for each registration its group and
-    session number. Clients that can follow slots add a slot and the version of their shard map. All values
-    are checked here, so that later errors are not the client's. Raises ProtocolError."""
+    """Decodes a client's keepalive into its request number, the session id, and the leases to renew.
+
+    Each lease is ``[group, session number]``. A client that supports slot moves may append a slot and the
+    version of its shard map. Raises ProtocolError if any value is malformed, so that a later exception cannot
+    be the client's fault.
+    """
     if len(envelope) == 3:
         number, session_id, asked = envelope
         if type(asked) is list and len(asked) > KEEPALIVE_LEASES_MAX:
@@ -354,8 +363,9 @@ def _decode_keepalive(envelope: list[Any]) -> tuple[int, bytes, list[list[Any]]]
 
 
 def _decode_forwarded_keepalive(payload: bytes) -> tuple[int, int, bytes, list[list[Any]]]:
-    """Decodes a forwarded keepalive into its connection number, followed by the values that
-    :func:`_decode_keepalive` returns. Raises ProtocolError."""
+    """Decodes a keepalive that another node has forwarded. Returns the number of the client's connection to
+    that node, the keepalive's request number, the session id, and the leases to renew. Raises
+    ProtocolError."""
     items = unpack(payload)
     if not items or type(items[0]) is not int or not -(1 << 63) <= items[0] < 1 << 63:
         raise ProtocolError("a malformed KEEPALIVE section")
@@ -363,7 +373,8 @@ def _decode_forwarded_keepalive(payload: bytes) -> tuple[int, int, bytes, list[l
 
 
 def _decode_keepalive_reply(payload: bytes) -> tuple[int, bytes]:
-    """Decodes a KEEPALIVE_REPLY section: the connection, and the whole frame for it. Raises ProtocolError."""
+    """Decodes a leader's reply to a keepalive that this node forwarded. Returns the number of the client's
+    connection, and the encoded frame to send to that client. Raises ProtocolError."""
     frame = payload[8:]
     if len(frame) < HEADER_BYTES or HEADER.unpack_from(frame) != (
         len(frame) - HEADER_BYTES,

@@ -36,7 +36,8 @@ candidate, so it cannot depose an existing leader."""
 
 
 class Elections:
-    """The groups of a node that wait for a leader."""
+    """Queues this node's leaderless groups and limits how many hold an election at once, so that mass
+    elections do not overload the node."""
 
     def __init__(self, context: NodeContext, present: set[NodeId]) -> None:
         """``present``: this node and the peers that are up. The caller keeps this set up to date."""
@@ -85,8 +86,9 @@ class Elections:
         self._is_sorted = False
 
     def state_changed(self, state: ClusterState | None) -> None:
-        """Adapts to new placements and drains. While this node is drained, its replicas delay their
-        campaigns."""
+        """Handles a new cluster state, which may change which node should campaign in each group. While this
+        node is drained (marked as a node that should not lead), its replicas delay their campaigns, so that
+        other nodes win."""
         self.nodes_changed()
         was_drained, self._drained = self._node in self._drained, drained_nodes(state)
         if was_drained != (self._node in self._drained):
@@ -94,12 +96,13 @@ class Elections:
                 driver.replica.defer_campaigns(not was_drained)
 
     def opened(self, driver: GroupDriver) -> None:
-        """Makes a newly opened replica delay its campaigns if this node is drained."""
+        """Makes a newly opened replica delay its election campaigns if this node is drained, that is, marked
+        as a node that should not lead."""
         driver.replica.defer_campaigns(self._node in self._drained)
 
     def add(self, driver: GroupDriver) -> None:
-        """Queues a quiesced group for an election without waking it. Its leader's node is silent, but may
-        just be slow."""
+        """Queues an election for a quiesced group whose leader's node has stopped sending. The group is not
+        woken yet, since that node may just be slow."""
         self._enqueue(driver)
 
     def closed(self, group: GroupId) -> None:
@@ -110,8 +113,9 @@ class Elections:
         self._throttle.running.pop(group, None)
 
     def tick(self, now_ms: int, ticks: int) -> None:
-        """Queues the groups without a leader if there are many. Call it before groups quiesce, and before
-        they are ticked, since queued groups get no ticks."""
+        """If many groups lack a leader, queues them, so that only a limited number hold an election at once.
+        ``ticks`` is the number of ticks that have passed. Call it before groups quiesce and before they are
+        ticked, since queued groups get no ticks."""
         if self._quiet_ticks:
             self._quiet_ticks = max(0, self._quiet_ticks - ticks)
             self._is_sorted = self._is_sorted and self._quiet_ticks > 0
@@ -144,8 +148,9 @@ class Elections:
             running.clear()
 
     def _enqueue(self, driver: GroupDriver) -> None:
-        """Queues a group in ``_mine`` or ``_others``, depending on which node should campaign. A replica that
-        does not vote is not queued: it just waits for a leader's message."""
+        """Queues a leaderless group for an election: in ``_mine`` if this node should be the candidate, and
+        otherwise in ``_others``. A replica that does not vote is not queued: it just waits for a leader's
+        message."""
         if driver.replica.is_voter:
             mine, others = self._mine, self._others
             if not self._should_campaign(driver):
@@ -179,7 +184,8 @@ class Elections:
 
     def _check_progress(self) -> None:
         """Checks whether fewer groups lack a leader than at the last check. If not, it moves the stalled
-        elections to the end of the queue, and this node starts to campaign in other nodes' groups too."""
+        elections to the end of the queue. This node then also campaigns in the groups in which it had
+        expected another node to be the candidate."""
         stuck = [
             ticket.driver
             for ticket in self._throttle.running.values()

@@ -133,9 +133,9 @@ class Engine:
         state_changed: Callable[[ClusterState], object] | None = None,
         level_raised: Callable[[int], object] | None = None,
     ) -> None:
-        """``audit`` records changes by administrators, and refusals. ``state_changed`` is called with each
-        new state of the cluster, and ``level_raised`` with each new level, before anything that depends on it
-        is written to the store."""
+        """``audit`` is the log of administrators' changes and refused requests. ``state_changed`` is called
+        with each new state of the cluster. ``level_raised`` is called with each new feature level, before any
+        data that needs that level is written to the store."""
         self.node: Final = node
         self.boot_id: Final = boot_id
         self.settings: Final = settings
@@ -258,7 +258,8 @@ class Engine:
         self._serving.api_callers.append(of_port)
 
     def register(self, own: NodeInfo, labels: tuple[tuple[str, str], ...] | None) -> None:
-        """Tells group 0 this node's present addresses and labels. None: the labels stay as they are."""
+        """Asks group 0 to record this node's current addresses (in ``own``) and its ``labels``, which are
+        (name, value) pairs such as the zone. If ``labels`` is None, the recorded labels stay unchanged."""
         self._registration.register(own, labels)
 
     def join(self, replica: ReplicaId, nodes: Mapping[ReplicaId, NodeId]) -> None:
@@ -297,8 +298,9 @@ class Engine:
         return all(driver.replica.leader or not driver.replica.is_voter for driver in self.groups.values())
 
     def catching_up(self) -> list[GroupId]:
-        """The groups whose voter here has a leader, but still lacks a snapshot or the entries that it missed
-        while it was away. Their writes would wait if another voter stopped."""
+        """Returns the groups in which this node's replica votes and knows a leader, but still lacks a
+        snapshot or the entries that it missed while the node was down. Writes to these groups would wait if
+        another voter stopped."""
         behind = [
             group
             for group, driver in self.groups.items()
@@ -347,8 +349,8 @@ class Engine:
     # --- Inbox: cheap, at any time on the engine's thread -------------------------------------------
 
     def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels = OWN_LEVELS) -> None:
-        """A peer has connected. ``boot_id`` changes with each start of its node. ``levels``: the feature
-        levels that the peer knows."""
+        """Tells the engine that a peer has connected. ``boot_id`` changes with each start of the peer, and
+        ``levels`` are the feature levels that its release supports."""
         self._inbox.append(lambda now_ms: self._on_up(now_ms, node, boot_id, levels))
 
     def peer_down(self, node: NodeId) -> None:
@@ -366,7 +368,8 @@ class Engine:
         self._inbox.append(PeerFrame(node, payload))
 
     def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
-        """Asks group 0 to log a record. ``answered`` gets the code and the result, in a later round."""
+        """Asks group 0 to log a record. In a later round, ``answered`` is called with the status code and the
+        encoded result of group 0's answer."""
         self._inbox.append(lambda now_ms: self._on_propose(record, answered))
 
     def client_opened(self, connection: int, caller: Caller) -> None:
@@ -388,7 +391,8 @@ class Engine:
         self._inbox.append(lambda now_ms: self._serving.closed(connection))
 
     def probe_disk(self, idle_ms: int) -> None:
-        """Checks with a write whether the disk works, if it has been idle for this long."""
+        """Makes a test write if the disk has been idle for ``idle_ms``, so that a hung disk is noticed even
+        without load."""
         self._inbox.append(lambda now_ms: self.hung_disks.probe(idle_ms))
 
     def sync_done(self, round_number: int) -> None:
@@ -396,8 +400,9 @@ class Engine:
         self._inbox.append(SyncDone(round_number))
 
     def proven(self, round_number: int) -> None:
-        """Reports that no standby had taken over when the batch ``round_number`` was written, so the reads
-        that waited for that proof can continue. Used only on PostgreSQL (``shares_store``)."""
+        """Tells the engine that this was still the active process when the batch ``round_number`` was written
+        to PostgreSQL. So no standby had taken over, and the reads that waited for this batch cannot be stale
+        and may be answered. Used only on PostgreSQL (``shares_store``)."""
         self._inbox.append(lambda now_ms: self._on_proven(round_number))
 
     # --- The round ----------------------------------------------------------------------------------
@@ -418,7 +423,9 @@ class Engine:
         # have the call's events.
         self.outbox.send = None if self.watches.streams else send
         if self._ticks.is_sleeping:
-            self._tick(now_ms)  # Before the event that woke the node, which may begin a timeout.
+            # Handle the slept ticks first, so that they do not count toward a timeout that the new event
+            # starts.
+            self._tick(now_ms)
         inbox, self._inbox = self._inbox, []
         for event in inbox:
             if isinstance(event, ClientFrame):
@@ -532,9 +539,10 @@ class Engine:
         self._registration.tick(ticks)
 
     def _advance(self, now_ms: int, send: Callable[[Effects], object] | None) -> dict[GroupId, GroupDriver]:
-        """Collects from each active group what to send and write. Sends the messages that need no sync, and
-        writes one batch for all groups."""
-        # A group that is touched from here on waits for the next round.
+        """Collects outgoing messages and new log entries from each group that has work in this round, and
+        returns these groups. Passes the messages that need not wait for a sync to ``send``, and writes all
+        groups' entries to the store in one batch."""
+        # A group that gets new work from here on waits for the next round.
         active, self.local_groups.active = self.local_groups.active, {}
         stalled = self.writer.is_stalled
         batch = self.writer.batch()
@@ -551,7 +559,8 @@ class Engine:
             if peers:
                 send(Effects(peers=peers))
         self.writer.write(batch, waits)
-        self._continue_synced()  # If the batch was empty, the sync that its waits need may be done already.
+        # After an empty batch, the sync that the groups wait for may already be done.
+        self._continue_synced()
         return active
 
     def _continue_synced(self) -> None:
@@ -632,8 +641,9 @@ class Engine:
         self._ticks.heartbeat_ticks = config.heartbeat_ticks
 
     def _schedule_timers(self) -> None:
-        """Groups take turns at firing timers. This passes the turn on, once the current group has applied its
-        fired timers or has none."""
+        """Lets the next group work off its backlog of expired timers, once the current group has applied the
+        timers that it fired or has none. Groups take turns at this, so that clients' calls do not wait for
+        all backlogs at once."""
         holder = self._timers.holder
         if holder is None or not self.groups[holder].applying.firing:
             following = self._timers.pass_on()
@@ -651,7 +661,8 @@ class Engine:
                     self.local_groups.touch(driver)
 
     def _take_internal_answers(self) -> None:
-        """Hands answers to the parts of this node that sent the requests."""
+        """Delivers groups' answers to the node's own components, such as background jobs, that sent the
+        requests."""
         internal, self.outbox.internal = self.outbox.internal, []
         for origin, answer in internal:
             answered = self._answered.get(origin.connection)

@@ -55,7 +55,7 @@ class Flushes:
         self._log_times: Final = writer.log_times
         self._cut_at_ms = now_ms
         self._uncut: Final[dict[GroupId, None]] = {}
-        """Groups whose log may have to be cut, since they have changed or are awake."""
+        """The groups that may have old log entries to delete, since they have changed or are not quiesced."""
         parts = _PACE_PARTS + context.node % _PACES
         self._interval_ms: Final = self._settings.flush_interval_ms * parts // _PACE_PARTS
         self._bytes_max: Final = self._settings.flush_bytes * parts // _PACE_PARTS

@@ -53,7 +53,8 @@ has this id."""
 
 
 class WriteTimer:
-    """Times one write after the other, until the store has taken it and made it durable."""
+    """Measures the disk's latency: how long a write takes until the store has accepted it and made it
+    durable. It times one write at a time."""
 
     def __init__(self, writer: StoreWriter) -> None:
         self._writer: Final = writer
@@ -124,7 +125,8 @@ class HungDisks:
         self._due_ms = 0
         self._reported_ms = 0
         self._reports: Final[dict[NodeId, tuple[int, int]]] = {}
-        """Each peer's noticeable lag, and when it reported that."""
+        """For each peer that has reported a slow disk: its latency in ms, and ``_ran_ms`` at the time of the
+        report."""
         self._extended: list[GroupDriver] = []
         """The replicas whose elections have extra time."""
         self.hung_ms = 0
@@ -133,14 +135,16 @@ class HungDisks:
         """Whether any replica on this node is sidelined."""
 
     def probe(self, idle_ms: int) -> None:
-        """Writes and syncs an empty batch, if the disk has been idle for this long."""
+        """Writes and syncs an empty batch to measure the disk's latency, if the disk has been idle for
+        ``idle_ms``."""
         if self._timer.idle_ms >= idle_ms:
             self._timer.idle_ms = 0
             self._writer.probe()
 
     def reported(self, node: NodeId, report: Message) -> None:
-        """Records a peer's disk latency, and whether the peer has taken replicas out of their groups for that
-        reason. ``report`` is a heartbeat addressed to :data:`LAG_REPORTS`."""
+        """Records a peer's report of its disk latency, and of whether it has sidelined replicas for that
+        reason. ``report`` is a heartbeat message to the reserved replica id :data:`LAG_REPORTS`, which marks
+        such reports."""
         self._reports[node] = (int(report.hint), self._ran_ms)
         self._peer_sidelined(node, report.reject)
 
@@ -188,9 +192,9 @@ class HungDisks:
         }
 
     def _sideline(self, lags: dict[NodeId, int], limit_ms: int) -> None:
-        """Takes each replica out of its group, or lets it rejoin, by comparing this disk with the peers'
-        ``lags``. Only a write that hangs right now takes a replica out. To rejoin, the last two writes must
-        be quick too, so that a slow disk does not flap."""
+        """Sidelines each replica, or lets it rejoin its group. A replica is sidelined if the pending write
+        has waited for ``limit_ms``, and a quorum of peers has much faster disks; ``lags`` has each peer's
+        disk latency. To rejoin, the last two writes must be quick too, so that a slow disk does not flap."""
         self.is_sidelined = False
         for driver in self._groups.all.values():
             own_ms = self._timer.lag_ms if driver.is_sidelined else self._timer.wait_ms
@@ -228,7 +232,9 @@ class HungDisks:
 
 
 def _quorum_lag_ms(lags: dict[NodeId, int], driver: GroupDriver) -> int:
-    """The longest lag in the group's fastest quorum among these nodes; ``NEVER_MS`` if they have none."""
+    """Returns how long a commit in the group must wait for disks: the highest latency within the majority of
+    voters that has the fastest disks. ``lags`` has the disk latency of each usable node. Returns ``NEVER_MS``
+    if these nodes are no majority."""
     membership, nodes = driver.replica.membership, driver.leadership.nodes
     if not membership.incoming:  # A new replica, which knows no voters yet.
         return NEVER_MS

@@ -20,7 +20,7 @@ WAITING_MAX: Final = 512
 
 
 class WaitingKeepalives:
-    """The KEEPALIVE frames that wait on a node."""
+    """A buffer that delays clients' keepalives briefly, so that groups can confirm many leases at once."""
 
     __slots__ = ("_frames", "due_ms")
 
@@ -39,7 +39,7 @@ class WaitingKeepalives:
         return True
 
     def take(self) -> list[tuple[int, bytes]]:
-        """Empties the buffer, and returns each frame's connection and payload. The allowed delay is stripped
-        from the payloads, so they are not buffered again."""
+        """Empties the buffer, and returns each keepalive's connection and payload. The payloads no longer
+        have the field by which the client allowed a delay, so they will not be buffered again."""
         frames, self._frames, self.due_ms = self._frames, [], NEVER_MS
         return frames

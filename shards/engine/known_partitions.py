@@ -62,8 +62,9 @@ class KnownPartitions:
         return table
 
     def for_group(self, driver: GroupDriver) -> PartitionTable:
-        """Returns the table for checking the next request to this group. The table refuses new data if the
-        disk of this node is full, or if the group cannot commit without a full disk."""
+        """Returns the facts against which the leader validates the next request to this group. They include
+        an error for requests that add data if this node's disk is full, or if every majority of the group
+        includes a full disk."""
         table, disk = self.present(), self._disk
         if disk.shortage or disk.of_peers or table.full is not None:
             of_majority = self._shortage_of_majority(driver)
@@ -75,7 +76,8 @@ class KnownPartitions:
         return table
 
     def over(self) -> Mapping[PrimitiveId, Over]:
-        """The primitives whose namespace has reached a quota."""
+        """Maps each primitive whose namespace has reached a quota to the errors with which its calls are
+        refused."""
         return self._table.over
 
     def _state_changed(self, cluster: ClusterState) -> None:
@@ -119,8 +121,9 @@ class KnownPartitions:
         return Shortage.NONE if shortage == _AWAY else shortage
 
     def _space(self, voters: tuple[ReplicaId, ...], nodes: Mapping[ReplicaId, NodeId]) -> list[int]:
-        """Returns each voter's level of disk shortage, negated because ``joint_index`` treats higher values
-        as better."""
+        """Returns each voter's degree of disk shortage, negated, so that more space gives a higher value. The
+        caller can then find the value that a majority reaches in the same way as a commit index
+        (``joint_index``)."""
         return [-self._shortage_of(nodes.get(voter)) for voter in voters]
 
     def _shortage_of(self, node: NodeId | None) -> int:
@@ -131,7 +134,8 @@ class KnownPartitions:
         return self._disk.of_peers.get(node, Shortage.NONE)
 
     def _fullest(self, driver: GroupDriver) -> NodeId:
-        """The peer with a voter of the group that lacks the most space."""
+        """Returns the node that has reported the worst shortage of disk space, among the nodes of the group's
+        voters."""
         membership, reported = driver.replica.membership, self._disk.of_peers
         voters = membership.incoming + membership.outgoing
         nodes = [node for replica, node in driver.leadership.nodes.items() if replica in voters]
@@ -151,7 +155,8 @@ class KnownPartitions:
         return decode_found(result).partitions if code == Code.OK else UNKNOWN
 
     def _exists_name(self, slot: int, namespace: str, name: str) -> bool:
-        """Whether the slot, whose group is led here, has a primitive of this name."""
+        """Whether the catalog of ``slot`` has a primitive with this namespace and name. This node must lead
+        the slot's group."""
         shard_map = self._cluster.shard_map
         driver = None if shard_map is None else self._groups.get(shard_map.group(slot))
         if shard_map is None or driver is None:

@@ -24,10 +24,11 @@ _LOST: Final = encode_answer(Code.LOST, 0)
 
 
 class Greetings:
-    """Lets quiesced groups tell a node that has returned who leads them.
+    """Wakes the quiesced groups that this node leads, so that each announces its leader to a reconnected node
+    with a heartbeat.
 
     After a restart a node knows no leaders. If thousands of groups woke together, their heartbeats would
-    arrive faster than it can answer them. So they are throttled.
+    arrive faster than the node can answer them. So only a limited number wake at once.
     """
 
     def __init__(self, groups: Groups, wake: Callable[[int, GroupDriver], None]) -> None:
@@ -82,7 +83,7 @@ class PeerChanges:
     def up(self, now_ms: int, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         """A peer has connected. Wakes the groups led here that have a replica on it."""
         if self._connected.get(node, boot_id) != boot_id:
-            self.down(now_ms, node)  # It has restarted, and leads nothing any more.
+            self.down(now_ms, node)  # The peer has restarted, and leads nothing any more.
         if node not in self._connected:
             self._journal.add(now_ms, "connected", peer=int(node))
         self._forwarding.peer_up(node, boot_id, levels)

@@ -95,9 +95,12 @@ class PeerSections:
                 self._groups.active[group] = driver
 
     def _lacks_space_for(self, driver: GroupDriver, message: Message) -> bool:
-        """Whether to drop a message because the disk is short of space. A request to take over the leadership
-        is always dropped. Entries are dropped in a severe shortage, which is safe since the leader sends them
-        again. But a leader accepts its own entries, since it cannot hand over before they are in its log."""
+        """Whether to drop a consensus message because this node's disk is short of space.
+
+        A request to take over the leadership is always dropped. Log entries are dropped in a severe shortage,
+        which is safe since the leader sends them again. But if this node leads the group, it accepts entries
+        of its own term: it cannot transfer the leadership before they are in its log.
+        """
         if message.entries:
             is_own = driver.leads and message.term == driver.replica.term
             return self._disk.shortage == Shortage.SEVERE and not is_own

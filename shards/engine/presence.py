@@ -51,7 +51,8 @@ class Presence:
         self._unsent_ticks = 0
 
     def retime(self, config: Config) -> None:
-        """Sets new timeouts, and restarts each peer's silence timer."""
+        """Sets a new election timeout and heartbeat interval. The time for which each peer has sent nothing
+        is counted from zero again."""
         self._config = config
         self._silence.update(dict.fromkeys(self._silence, 0))
 
@@ -76,7 +77,8 @@ class Presence:
         self._disk.of_peers.pop(node, None)
 
     def heard(self, node: NodeId) -> bool:
-        """Notes that something came from a connected peer. Returns whether it was silent before."""
+        """Notes that a message came from a connected peer. Returns True if the peer had counted as failed
+        until now, because it had sent nothing for an election timeout."""
         if node in self._silence:
             self._silence[node] = 0
             if node in self._silent:
@@ -86,18 +88,20 @@ class Presence:
         return False
 
     def lives(self, node: NodeId) -> None:
-        """Handles a peer's ``SIGN_OF_LIFE``. From now on, the peer counts as failed if it is silent for an
-        election timeout."""
+        """Handles ``SIGN_OF_LIFE``, the periodic message by which a peer shows that it is running. From now
+        on, the peer counts as failed if it sends nothing for an election timeout."""
         self._silence[node] = 0
         self._disk.of_peers.pop(node, None)  # If it still lacks space, that report comes next.
 
     def lacks_space(self, node: NodeId, report: Message) -> None:
-        """Records a peer's shortage of disk space, from its heartbeat to :data:`NO_REPLICA`."""
+        """Records that a peer is short of disk space. ``report`` is a heartbeat message to the reserved
+        replica id :data:`NO_REPLICA`, and its field ``hint`` says how severe the shortage is."""
         self._disk.of_peers[node] = Shortage.LOW if report.hint == Shortage.LOW else Shortage.SEVERE
 
     def tick(self, ticks: int) -> list[NodeId]:
-        """Sends ``SIGN_OF_LIFE`` to all peers once per heartbeat interval. Returns the peers that have just
-        timed out."""
+        """Advances the time by ``ticks``, and tells all peers once per heartbeat interval that this node is
+        alive. Returns the peers that newly count as failed, because they have sent nothing for an election
+        timeout."""
         config = self._config
         self._unsent_ticks += ticks
         if config.quiesces and self._unsent_ticks >= config.heartbeat_ticks:

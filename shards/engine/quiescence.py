@@ -37,7 +37,7 @@ class Quiescence:
         """Quiesced groups whose state is still in memory, with the time at which each quiesced."""
 
     def wake(self, now_ms: int, driver: GroupDriver) -> None:
-        """Gives a group ticks again."""
+        """Wakes a quiesced group, so that it gets ticks again."""
         driver.wake(now_ms)
         self._groups.awake[driver.group] = driver
 
@@ -57,8 +57,8 @@ class Quiescence:
                 self._used.append((now_ms, driver))
 
     def release(self, now_ms: int) -> None:
-        """Frees the state of groups that have been quiesced for some time, or that have applied nothing yet.
-        Call it only while no write to the store is pending."""
+        """Unloads from memory the state of groups that have been quiesced for some time, or that have applied
+        nothing yet. Call it only while no write to the store is pending."""
         used = self._used
         for _ in range(min(len(used), RELEASED_A_TICK)):
             since_ms, driver = used.popleft()

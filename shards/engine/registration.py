@@ -50,7 +50,8 @@ class Registration:
         self._initial = initial
 
     def register(self, own: NodeInfo, labels: tuple[tuple[str, str], ...] | None) -> None:
-        """Takes this node's present addresses and labels. None: the labels stay as they are."""
+        """Sets the addresses (in ``own``) and the labels that later ticks ask group 0 to record for this
+        node. If ``labels`` is None, the recorded labels stay unchanged."""
         self._own, self._labels = own, labels
 
     @property
@@ -69,7 +70,8 @@ class Registration:
         return self._labelled(member.labels) == member.labels
 
     def tick(self, ticks: int) -> None:
-        """Proposes the records that group 0 lacks, now and then."""
+        """Every few ticks, proposes this node's addresses and labels to group 0 unless they are recorded
+        already. Before the cluster has formed, it proposes the bootstrap record instead."""
         self._ticks += ticks
         has_formed = self._cluster.state is not None
         if self._ticks >= (REGISTER_RETRY_TICKS if has_formed else BOOTSTRAP_RETRY_TICKS):

@@ -102,15 +102,16 @@ class Replicas:
         self._update_nodes()
 
     def join(self, replica: ReplicaId, nodes: Mapping[ReplicaId, NodeId]) -> None:
-        """Creates this node's replica of group 0, an empty learner, in a cluster that exists."""
+        """Creates this node's replica of group 0, an empty learner, in a cluster that exists. ``replica`` is
+        the new replica's id, and ``nodes`` maps group 0's replicas to their nodes."""
         stored = self.placement.join(replica, nodes)
         if SYSTEM_GROUP not in self._groups:
             self._create([MissingReplica(stored, [], False)])
         self._update_nodes()
 
     def open(self, stored: StoredReplica, previous: GroupDriver | None = None) -> GroupDriver:
-        """Opens a replica from what is stored. ``previous``: the driver whose state a snapshot has
-        replaced."""
+        """Loads a replica from the store, and returns its new driver. If the replica is reopened because a
+        snapshot has replaced its state, ``previous`` is its old driver."""
         group = stored.identity.group
         hard_state = stored.hard_state
         if hard_state.commit < stored.applied:  # The saved commit index may trail.
@@ -200,11 +201,12 @@ class Replicas:
 
     @property
     def are_missing(self) -> bool:
-        """Whether :meth:`create_next` has something left to do."""
+        """Whether group 0 has placed replicas on this node that :meth:`create_next` has yet to create."""
         return bool(self._missing)
 
     def create_next(self, now_ms: int) -> None:
-        """Creates some of the replicas that are missing. Later rounds create the others."""
+        """Creates up to ``CREATED_A_ROUND`` of the replicas that group 0 has newly placed on this node. Later
+        rounds create the others, so that each round stays short."""
         wanted: list[MissingReplica] = []
         for group in list(islice(self._missing, CREATED_A_ROUND)):
             missing = self._missing.pop(group)

@@ -26,7 +26,8 @@ _UNAVAILABLE: Final = encode_answer(Code.UNAVAILABLE, 0, b"this node cannot reac
 
 
 class Routing:
-    """Routes requests of clients, of other nodes and of this node's own parts."""
+    """Takes requests to their groups' leaders. The requests come from clients, from other nodes, and from
+    this node's own components, such as background jobs."""
 
     __slots__ = ("_cluster", "_forwarding", "_groups", "_node", "_outbox", "_partitions")
 
@@ -47,8 +48,9 @@ class Routing:
         self._partitions: Final = partitions
 
     def send(self, part: int, number: int, group: GroupId, record: bytes) -> None:
-        """Sends an internal request to a group's leader. ``part`` is the :class:`NodePart` that gets the
-        answer, and ``number`` identifies the request in that answer."""
+        """Sends a request of one of this node's components, such as a background job, to a group's leader.
+        ``part`` is the component's :class:`NodePart` id, to which the answer is delivered. ``number`` comes
+        back with the answer, and identifies the request."""
         self.route(Origin(self._node, part, number), group, record)
 
     def fail(self, origin: Origin, error: Exception) -> None:
@@ -100,7 +102,8 @@ class Routing:
                 self._outbox.answer(origin, _UNAVAILABLE)
 
     def _pass_traces(self, origin: Origin, node: NodeId) -> None:
-        """Tells the node that gets a request next which traces it belongs to."""
+        """Sends the distributed-tracing contexts of the request from ``origin`` to ``node``, to which the
+        request is about to be forwarded."""
         contexts = self._outbox.counts.traces.pop(origin.connection, origin.request)
         levels = self._forwarding.levels.get(node)
         if contexts and levels is not None and levels.know(LEVEL_OF_ACCESS):
@@ -145,7 +148,8 @@ class Routing:
         return [] if info is None else [node for _, node in info.replicas]
 
     def confirm_lease(self, now_ms: int, group: GroupId, asked: LeaseCheck) -> bool:
-        """Starts confirming a lease if this node leads the group. Returns whether this node leads it."""
+        """Starts renewing a session's lease for the keepalive ``asked``, if this node leads the group. The
+        client is answered after a ReadIndex round. Returns whether this node leads the group."""
         driver = self._groups.all.get(group)
         if driver is None or not driver.leads:
             return False

@@ -48,7 +48,8 @@ class Serving:
     ) -> None:
         self._context: Final = context
         self.quota_use: Final[dict[str, dict[str, int]]] = {}
-        """The usage of each namespace with a quota, by kind. Only the leader of group 0 counts it."""
+        """The usage of each namespace with a quota, by resource, such as ``keys`` or ``bytes``. Only the
+        leader of group 0 counts it."""
         self.api_callers: Final[list[Callable[[], list[Caller]]]] = []
         """For each port of the etcd and gRPC APIs: a function that lists its callers. The engine itself does
         not see callers that are idle."""
@@ -169,8 +170,9 @@ class Serving:
         )
 
     def answer_handlers(self) -> dict[int, Callable[[Origin, bytes], None]]:
-        """Returns the handler for answers to the internal requests of administration, watches and access
-        control, by ``NodePart``."""
+        """Returns the functions that handle groups' answers to the requests that administration, watches and
+        access control send. Each key is a ``NodePart``: the number with which a component labels its
+        requests."""
         return {
             NodePart.ADMIN: self._admin.answered,
             NodePart.WATCHES: self.watches.answered,

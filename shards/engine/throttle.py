@@ -15,12 +15,13 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 LIMIT_AT_FIRST: Final = 16
 LIMIT_MIN: Final = 16
 LIMIT_MAX: Final = 256
-"""The upper bound of the adaptive limit on groups that hold a ticket at once."""
+"""The upper bound of the adaptive limit on concurrent elections or leader announcements."""
 SLOW_MS: Final = 300
-"""If a group's election or greeting takes longer than this, the limit halves. An election takes about eight
-rounds, so a round stays far shorter than the election timeout."""
+"""If a group's election or leader announcement takes longer than this, the limit halves. An election takes
+about eight rounds, so a round stays far shorter than the election timeout."""
 LINGER_MS: Final = 500
-"""A group returns its ticket when it quiesces, or this long after its election or greeting has completed."""
+"""A group stops counting toward the limit when it quiesces, or this long after its election or leader
+announcement has completed."""
 
 
 class Ticket:
@@ -31,10 +32,11 @@ class Ticket:
     def __init__(self, driver: GroupDriver, node: NodeId | None, began_ms: int) -> None:
         self.driver: Final = driver
         self.node: Final = node
-        """The node whose reply to a greeting the group awaits; None if the ticket is for an election."""
+        """The node to which the group has announced its leader, and whose reply it awaits; None for an
+        election."""
         self.began_ms: Final = began_ms
         self.served_ms = 0
-        """When the election or greeting completed; 0 until then."""
+        """When the election or leader announcement completed; 0 until then."""
 
     def is_served(self) -> bool:
         """Whether the group's election or leader announcement is complete: the new leader has applied its

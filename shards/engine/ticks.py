@@ -14,7 +14,8 @@ the process."""
 
 
 class Ticks:
-    """Counts ticks of ``tick_ms`` from ``now_ms`` on."""
+    """The engine's tick clock. It says when a tick is due, and lets an idle node sleep through several ticks
+    and handle them together."""
 
     __slots__ = ("_at_ms", "_skipped", "_tick_ms", "are_new", "heartbeat_ticks", "number")
 
@@ -41,7 +42,7 @@ class Ticks:
         return ticks
 
     def count(self) -> None:
-        """Counts one tick, after all groups have handled it."""
+        """Increments the tick counter. Call it after all groups have handled a tick."""
         self.number += 1
 
     def plan_sleep(self, *, is_idle: bool, leads: bool) -> None:
@@ -56,15 +57,17 @@ class Ticks:
             self._skipped = min(ticks, SLEPT_TICKS_MAX)
 
     def end_sleep(self) -> None:
-        """Ends the sleep, because something has happened: the node wakes up for the next tick."""
+        """Cancels an idle node's plan to sleep through some ticks, because new work has arrived. The node
+        will wake up for the next tick."""
         self._skipped = 0
 
     @property
     def is_sleeping(self) -> bool:
-        """Whether the node was about to sleep through the next tick."""
+        """Whether the node is idle, and has planned not to wake up for the next tick. It handles the skipped
+        ticks later."""
         return self._skipped > 0
 
     @property
     def wake_ms(self) -> int:
-        """When to wake up, if nothing happens before."""
+        """The time of the next tick for which the node must wake up, even if no event arrives."""
         return self._at_ms + self._skipped * self._tick_ms

@@ -38,7 +38,8 @@ _OUTCOMES: Final[dict[int, str]] = {
 
 
 class AlarmChange(NamedTuple):
-    """An ALARM command: the id of its key space, and its arguments, which are not validated yet."""
+    """A command that raises or disarms an etcd alarm, such as "out of space". It has the id of the key space,
+    and the command's arguments, which are not validated yet."""
 
     id: bytes
     args: list[Any]
@@ -56,7 +57,7 @@ def is_for_alarms(record: bytes) -> bool:
 
 
 def alarm_changes(record: bytes) -> list[AlarmChange]:
-    """Returns the ALARM commands that a client's encoded request contains."""
+    """Returns the commands in a client's encoded request that raise or disarm an etcd alarm."""
     return _changes(record) if is_for_alarms(record) else []
 
 
@@ -80,7 +81,9 @@ def _changes(record: bytes) -> list[AlarmChange]:
 
 
 def audit_change(audit: Audit, caller: Caller, namespace: str, args: list[Any], code: int) -> None:
-    """Adds an ALARM command to the audit log. ``code`` is the code with which its request was answered."""
+    """Adds a command that raises or disarms an etcd alarm to the audit log. ``args`` is
+    ``[member id, kind of alarm, whether to raise it]``, and ``code`` is the status code of the request's
+    answer."""
     outcome = _OUTCOMES.get(code)
     if outcome is None or [type(item) for item in args] != [int, int, bool]:
         return

@@ -43,7 +43,7 @@ UNKNOWN_CALLER: Final = Caller("unknown")
 
 
 class Outcome:
-    """The outcome of a request."""
+    """The words by which the audit log says how a request ended."""
 
     DONE: Final = "done"
     REFUSED: Final = "refused"
@@ -81,7 +81,8 @@ def note_quota(audit: Audit, caller: Caller, text: str) -> None:
 
 
 def outcome_of(code: int) -> str:
-    """The outcome of an administrator's request, by the code of its answer."""
+    """Translates the status code of an admin request's answer into the audit log's word for it: done,
+    refused, failed or unknown."""
     if code == Code.OK:
         return Outcome.DONE
     if code == Code.LOST:

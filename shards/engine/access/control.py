@@ -142,7 +142,8 @@ class AccessControl:
         self._drop_withdrawn()
 
     def opened(self, connection: int, caller: Caller) -> None:
-        """Creates the guard for a new connection, and refuses the connection if its caller is not served."""
+        """Looks up the rights of a new connection's client, and stores them in a :class:`Guard`. Refuses the
+        connection if the client must authenticate, but is no valid user."""
         guard = self.guards[connection] = Guard(connection, caller)
         self._update_rights(guard)
 
@@ -185,8 +186,9 @@ class AccessControl:
             audited.pop(origin)(Code.LOST)
 
     def withdrawn(self, node: NodeId, connection: int) -> None:
-        """Notes that another node has withdrawn the requests which it forwarded for one of its
-        connections."""
+        """Notes that ``node`` has cancelled the requests that it forwarded for its client ``connection``,
+        because the client has disconnected or lost a right. The requests that still wait here are dropped in
+        this round."""
         self._withdrawn.add((node, connection))
 
     def round(self) -> None:
@@ -195,8 +197,9 @@ class AccessControl:
             self._drop_withdrawn()
 
     def _drop_withdrawn(self) -> None:
-        """Drops the waiting requests that were withdrawn. Also drops those forwarded by nodes that have
-        disconnected or restarted, since such nodes can no longer withdraw them."""
+        """Drops the waiting requests of clients that have disconnected or lost a right. Also drops the
+        requests forwarded by nodes that have disconnected or restarted, since such nodes can no longer cancel
+        them."""
         connected_peers = self._connected
         lost = {node for node, boot_id in self._last_peers.items() if connected_peers.get(node) != boot_id}
         if lost or connected_peers != self._last_peers:
@@ -210,8 +213,8 @@ class AccessControl:
             withdrawn.clear()
 
     def tick(self) -> None:
-        """Closes some of the connections that have lost rights. Also starts queued checks that each session
-        holds only primitives that its user may write."""
+        """Closes some of the connections that have lost rights. Also starts the queued background checks that
+        end a session if it has a grant, such as a lock, in a primitive that its user may not write."""
         self._drop_withdrawn()
         closing = self._closing
         self._closed_a_tick = max(self._closed_a_tick, -(-len(closing) // CLOSING_TICKS))
@@ -224,8 +227,10 @@ class AccessControl:
     # --- Requests to groups -------------------------------------------------------------------------
 
     def request(self, guard: Guard, origin: Origin, group: GroupId, record: bytes) -> bool:
-        """Checks a request that the fast path, :meth:`Guard.permits`, did not allow. Returns True if the
-        caller should serve it now. Otherwise this class answers or routes it, possibly after a lookup."""
+        """Runs the full access check for a request that the connection's cached rights
+        (:meth:`Guard.permits`) did not allow. Returns True if the caller should serve the request now.
+        Otherwise this class answers or routes the request, possibly after it has looked up the primitive's
+        name."""
         decision = Rules(guard, self._subjects).decide(record)
         return self._carry_out(_Request(guard, origin, group, record), decision)
 
@@ -275,7 +280,8 @@ class AccessControl:
             self._decide_again(request, Rules(request.guard, self._subjects, catalog_answer=answer))
 
     def _decide_again(self, request: _Request, rules: Rules) -> None:
-        """Checks a request again after a lookup, and routes it to its group if it is allowed now."""
+        """Repeats a request's access check after the catalog has answered a lookup that the check needed.
+        Routes the request to its group if it is allowed now."""
         if self._carry_out(request, rules.decide(request.record)):
             self._route(request.origin, request.group, request.record)
 
@@ -305,8 +311,9 @@ class AccessControl:
     # --- Watches, administration and sessions -------------------------------------------------------
 
     def watch(self, request: WatchRequest, waiting: Waiting) -> bool:
-        """Returns True if the watch may start now. Otherwise ``waiting`` is failed, or is resumed after the
-        primitive's id has been looked up."""
+        """Checks a client's right to watch a primitive, and returns True if the watch may start now.
+        Otherwise one of the callbacks in ``waiting`` is called: ``fail`` with an error, or ``resume`` once
+        the primitive's name has been looked up, so that the check can be repeated."""
         guard = waiting.guard
         id = PrimitiveId(SlotId(request.primitive_slot), Revision(request.primitive_revision)).to_bytes()
         decision = Rules(guard, self._subjects).decide_watch(id, request.type)
@@ -328,22 +335,31 @@ class AccessControl:
         )
 
     def keepalive(self, guard: Guard, group: int, session_id: bytes) -> bool:
-        """Returns whether to serve a keepalive. If due, it queues a check that the session holds only
-        primitives that its user may write. Returns False if that queue is full."""
+        """Returns whether to serve a keepalive.
+
+        A user must not keep locks or other grants in primitives that the user may not write. If the session
+        is due for a background check of that rule, the check is queued. Returns False only if the queue is
+        full.
+        """
         return self._holds.admit(guard, group, session_id)
 
     def renews(self, guard: Guard, origin: Origin, group: int, record: bytes) -> bool:
-        """Returns whether to serve a REGISTER or JOIN record, which prolongs a session. If due, it queues a
-        check that the session holds only primitives that its user may write. If that queue is full, it
-        answers OVERLOADED and returns False."""
+        """Returns whether to serve a record that prolongs a session: REGISTER, which registers it with a
+        group, or JOIN, which continues it in a slot that has moved.
+
+        A user must not keep locks or other grants in primitives that the user may not write. If the session
+        is due for a background check of that rule, the check is queued. If the queue is full, this method
+        answers the client with the error OVERLOADED, and returns False.
+        """
         if self._holds.admit(guard, group, record[SESSION_ID_AT:SESSION_ID_END]):
             return True
         self._answer(origin, Code.OVERLOADED, f"too many sessions of {guard.caller.user} wait for a check")
         return False
 
     def _holding_denied(self, guard: Guard, subject: Subject) -> None:
-        """Audits that a session was ended for holding ``subject`` without the right to write it. Also queues
-        the connection for closing, so that the client's waiting calls are resent and checked again."""
+        """Audits that a session was ended because it held or awaited a grant in the primitive ``subject``,
+        which its user may not write. Also queues the connection for closing, so that the client's waiting
+        calls are resent and checked again."""
         self._audit_refusal(guard, refusal_of(guard, subject, Right.WRITE, "holding"))
         if guard.is_open:
             self._closing.append(guard.connection)

@@ -16,7 +16,8 @@ class Refusal(NamedTuple):
 
 
 class Decision:
-    """What to do next with a request. If there is a ``refusal``, the node first adds it to the audit log."""
+    """The result of an access check, which says what to do next with a request. If the user lacked a right,
+    ``refusal`` describes that, and the node first adds it to the audit log."""
 
     def __init__(self, refusal: Refusal | None = None) -> None:
         self.refusal: Final = refusal
@@ -32,17 +33,19 @@ class AllowAudited(Decision):
     def __init__(self, changes: list[tuple[str, list[Any]]]) -> None:
         super().__init__()
         self.changes: Final = changes
-        """The namespace and the arguments of each ALARM command."""
+        """The namespace and the arguments of each command that raises or disarms an alarm."""
 
 
 class AllowRenewal(Decision):
-    """Serve a request that prolongs a session, provided that the node can queue a check that the session
-    holds only primitives that its user may write."""
+    """The access decision to serve a request that prolongs a session. The node checks in the background that
+    the user may write the primitives, such as locks, that the session holds. If too many such checks are
+    queued, the request is refused after all."""
 
 
 class AllowWithoutId(Decision):
-    """Serve a command on the client's own session, but replace its primitive id by an unused id. So the
-    command cannot fetch a result from a primitive that the user may not read."""
+    """The access decision to serve a command on the client's own session, such as a cancellation, but with
+    its primitive id replaced by an unused id. Such a command can return the result of an earlier command,
+    which must not come from a primitive that the user may not read."""
 
 
 class Deny(Decision):
@@ -63,10 +66,11 @@ class Reply(Decision):
 
 
 class LookUpId(Decision):
-    """Ask the catalog which primitive has this id, and decide again. If none has, carry out ``if_missing``.
+    """The access decision to ask the catalog which primitive has this id, and then to repeat the check. If no
+    primitive has the id, the decision ``if_missing`` applies.
 
-    With a ``refusal``, the primitive is known and hidden from the user. The node looks it up anyway, so that
-    timing does not reveal that it exists, and then treats it as missing.
+    If ``refusal`` is set, the node already knows that the primitive exists and that the user may not read it.
+    The node looks it up anyway, so that timing does not reveal that it exists, and then treats it as missing.
     """
 
     def __init__(self, id: bytes, if_missing: Decision, refusal: Refusal | None = None) -> None:
@@ -76,7 +80,8 @@ class LookUpId(Decision):
 
 
 class LookUpNames(Decision):
-    """Send this encoded catalog query to the request's group, and decide again with the answer."""
+    """The access decision to send the request's group a catalog query that looks up or lists primitives'
+    names, and then to repeat the access check with the answer."""
 
     def __init__(self, query: bytes) -> None:
         super().__init__()

@@ -64,8 +64,9 @@ class Guard:
         self.rights: Final[dict[bytes, int]] = {}
         """A cache of the connection's right for each recently used primitive, by primitive id."""
         self.leases: Final[dict[tuple[int, bytes], int]] = {}
-        """Maps (group, session id) to the shard map's version when a check of that session's holds was last
-        queued. It covers the sessions that this connection keeps alive; see ``holds.py``."""
+        """For each (group, session id) that this connection keeps alive: the shard map's version when the
+        node last queued a check that the user may write the primitives, such as locks, that the session
+        holds. See ``holds.py``."""
 
     def remember(self, id: bytes, right: int) -> None:
         """Caches the right for a primitive, so that later requests take the fast path in :meth:`permits`."""
@@ -74,7 +75,8 @@ class Guard:
         self.rights[id] = right
 
     def allow(self, grants: tuple[Grant, ...], *, is_unrestricted: bool) -> bool:
-        """Replaces the rights. Returns whether the connection has lost any."""
+        """Replaces the connection's rights by the permissions in ``grants``. ``is_unrestricted`` means that
+        the connection may do everything. Returns whether it has lost a right."""
         has_lost = not is_unrestricted and (self.is_unrestricted or not set(self.grants) <= set(grants))
         if self.grants != grants:
             self.rights.clear()

@@ -41,7 +41,8 @@ Ask = Callable[[str, list[Any], Callable[[int, bytes], object]], object]
 
 
 class _Check:
-    """A check that the user may write every primitive that one session holds in one group."""
+    """A check in progress of one session in one group: may its user write every primitive in which the
+    session holds or awaits a grant, such as a lock?"""
 
     __slots__ = ("following", "group", "guard", "ids", "is_over", "lookups", "session_id")
 
@@ -58,17 +59,21 @@ class _Check:
         self.is_over = False
 
     def repeat(self) -> None:
-        """Makes the connection's next renewal of this session start a new check."""
+        """Forgets that the user's rights to the session's locks and other grants were checked. So the check
+        runs again when the connection next renews the session."""
         self.guard.leases.pop((self.group, self.session_id), None)
 
 
 class HoldChecks:
-    """Queues and runs this node's checks that sessions hold only what their users may write."""
+    """Runs the background checks that end a session if it holds or awaits a grant, such as a lock, in a
+    primitive that its user may not write."""
 
     def __init__(
         self, cluster: KnownCluster, subjects: Subjects, ask: Ask, denied: Callable[[Guard, Subject], object]
     ) -> None:
-        """When a check ends a session, it calls ``denied`` with the primitive that the user may not write."""
+        """``subjects`` resolves primitives' ids to names, and ``ask`` sends an admin request to a group's
+        leader. If a session is ended because it holds a primitive, such as a lock, that its user may not
+        write, ``denied`` is called with the connection's rights and that primitive."""
         self._cluster: Final = cluster
         self._subjects: Final = subjects
         self._ask: Final = ask
@@ -79,8 +84,12 @@ class HoldChecks:
         """A guard that never closes, so that lookups continue after the client has disconnected."""
 
     def admit(self, guard: Guard, group: int, session_id: bytes) -> bool:
-        """Queues a check that the session holds only primitives that its user may write, if such a check is
-        due. Returns False if the user's queue is full: the request must then not prolong the session."""
+        """Returns whether a request may prolong a session, and queues a check that the user may write the
+        primitives, such as locks, that the session holds.
+
+        The check is needed once for each connection, and again after a lost right or a new shard map. Returns
+        False only if the user's queue of checks is full.
+        """
         shard_map, lease = self._cluster.shard_map, (group, session_id)
         version = 0 if shard_map is None else shard_map.version
         if guard.is_unrestricted or guard.leases.get(lease) == version:
@@ -95,8 +104,8 @@ class HoldChecks:
         return True
 
     def tick(self) -> None:
-        """Starts up to ``CHECKED_A_TICK`` queued checks of the primitives that sessions hold. The users take
-        turns."""
+        """Starts up to ``CHECKED_A_TICK`` queued checks that a user may write the primitives, such as locks,
+        that the user's session holds. Each user has a queue, and the queues take turns."""
         for _ in range(CHECKED_A_TICK):
             if not self._queued:
                 return
@@ -126,8 +135,9 @@ class HoldChecks:
         self._proceed(check)
 
     def _proceed(self, check: _Check) -> None:
-        """Checks the user's right for each primitive in the current page of the primitives that the session
-        holds. Then requests the next page."""
+        """Continues a check that the user may write every primitive, such as a lock, that a session holds.
+        The group's leader lists these primitives in pages: this checks the current page, and then requests
+        the next."""
         unknown: list[bytes] = []
         while check.ids and len(unknown) < LOOKUPS_MAX and not check.is_over:
             id = check.ids.pop()
@@ -153,8 +163,9 @@ class HoldChecks:
             self._proceed(check)
 
     def _judge(self, check: _Check, id: bytes) -> bool:
-        """Ends the checked session unless its user may write the primitive ``id``. Returns False, and does
-        nothing, if the primitive's name must be looked up first."""
+        """Ends the session that ``check`` examines, unless its user may write the primitive ``id``, in which
+        the session holds or awaits a grant. Returns False, and does nothing, if the primitive's name must be
+        looked up first."""
         subject, cluster, caller = self._subjects.find(id), self._cluster.state, check.guard.caller
         if subject is None:
             return False

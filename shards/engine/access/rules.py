@@ -76,7 +76,8 @@ _WATCH: Final = -1
 
 
 class Rules:
-    """The access rules, applied to a connection's current rights and to the result of the last lookup."""
+    """Decides whether a connection's current rights allow a request. A decision may first ask for a lookup in
+    the catalog. The caller then creates a new instance with the lookup's result, and asks again."""
 
     __slots__ = ("_catalog_answer", "_guard", "_has_looked_up_id", "_subjects")
 
@@ -96,7 +97,8 @@ class Rules:
         """The answer to the request's last :class:`LookUpNames`; None if there was no such lookup."""
 
     def decide(self, record: bytes) -> Decision:
-        """Decides what to do next with an encoded command, batch or query."""
+        """Checks the connection's rights for an encoded command, batch or query. The result says whether to
+        serve the request, to answer it here, or to look something up in the catalog first."""
         changes: list[tuple[str, list[Any]]] = []
         for id, args in alarm_changes(record):
             decision = self._primitive(id, Right.ADMIN, (ETCD, ALARM, False))
@@ -108,7 +110,8 @@ class Rules:
         return AllowAudited(changes) if changes and decision is _ALLOW else decision
 
     def decide_watch(self, id: bytes, type_: int) -> Decision:
-        """Decides whether the connection may watch a primitive. Returns Allow, Deny or LookUpId."""
+        """Decides whether the connection may watch the primitive ``id``. Returns ``Allow`` or ``Deny``. If
+        the primitive's name must be looked up first, it returns ``LookUpId`` instead."""
         if self._guard.is_unrestricted or self._guard.rights.get(id, 0) >= Right.READ:
             return _ALLOW
         return self._primitive(id, Right.READ, (type_, _WATCH, True))
@@ -178,16 +181,19 @@ class Rules:
         return right
 
     def _session_command(self, id: bytes, op: int) -> Decision:
-        """Checks a command on the client's own session. It needs no right, since the session's id is secret.
+        """Checks access for a command on the client's own session, such as a cancellation. The command needs
+        no right, since only the session's owner knows its secret id.
 
-        But if it repeats the sequence number of an earlier command, it fetches that command's result from the
-        primitive ``id``. So the id is removed unless the user may read that primitive.
+        But a command that reuses an earlier command's sequence number counts as a retry, and is answered with
+        that command's result from the primitive ``id``. So unless the user may read that primitive, the
+        decision is to remove the id from the command.
         """
         if id == _NO_ID:
             return _WITHOUT_ID
         subject = self._subjects.find(id)
         if subject is None:
-            # A NOOP skips the lookup: later commands wait for it, and its caller needs no result.
+            # Skip the lookup for a NOOP, which fills the sequence number of a cancelled command: later
+            # commands wait for it, and its caller needs no result.
             return _WITHOUT_ID if op == SessionOp.NOOP else LookUpId(id, _WITHOUT_ID)
         return _ALLOW if self._right(id, subject) >= Right.READ else _WITHOUT_ID
 
@@ -207,7 +213,8 @@ class Rules:
         return _ALLOW
 
     def _id_query(self, request: Query) -> Decision:
-        """Checks a catalog query that finds a primitive by its id. The code CONDITION means "not found"."""
+        """Checks access for a catalog query that finds a primitive by its id. A user who may not read the
+        primitive gets the catalog's usual answer for "not found", ``Code.CONDITION``."""
         args = request.args
         if [type(item) for item in args] != [int] or not 0 <= args[0] < 1 << 64:
             return _MALFORMED
@@ -249,7 +256,8 @@ class Rules:
         return Deny(Code.DENIED, text, refusal)
 
     def _name_query(self, request: Query) -> Decision:
-        """Checks a query that looks up or lists names, and removes hidden primitives from its answer."""
+        """Checks access for a catalog query that looks up or lists names. Once the catalog has answered, it
+        removes the primitives that the user may not read from the answer."""
         guard, answer = self._guard, self._catalog_answer
         if [type(item) for item in request.args[:2]] != [str, str]:
             return _MALFORMED

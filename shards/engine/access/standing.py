@@ -81,7 +81,8 @@ def denial_of(access: Access, caller: Caller, *, has_expired: bool = False) -> D
 
 
 def grants_of(access: Access, caller: Caller) -> tuple[Grant, ...]:
-    """Returns the rights of a caller that :func:`denial_of` has accepted."""
+    """Returns the permissions that a caller has through its user's roles. A node, or any caller while access
+    control is off, may do everything. First check with :func:`denial_of` that the caller is served at all."""
     if caller.is_trusted or not access.is_on:
         return (EVERYTHING,)
     return access.grants_of(caller.user) or ()

@@ -56,7 +56,8 @@ class Waiting(NamedTuple):
 
 
 class Subjects:
-    """This node's cache of resolved primitive ids, and the requests that wait for an id to be resolved."""
+    """Resolves primitives' ids to their namespaces, types and names, for access checks. It caches the
+    results, and keeps the requests that wait for a lookup."""
 
     __slots__ = ("_cluster", "_groups", "_known", "_questions", "_waiting")
 
@@ -70,8 +71,8 @@ class Subjects:
         self._waiting: Final[dict[bytes, list[Waiting]]] = {}
 
     def find(self, id: bytes) -> Subject | None:
-        """Resolves an id without waiting, from the cache or from a local replica of the group that owns the
-        primitive's name. Returns None if neither knows the id."""
+        """Returns the namespace, type and name of the primitive ``id`` without waiting: from the cache, or
+        from the catalog in a replica on this node. Returns None if neither knows the id."""
         known = self._known.get(id)
         if known is not None:
             return known

@@ -98,7 +98,8 @@ class Administration:
     ) -> None:
         """``next_nodes`` returns the nodes that may lead a group which this node does not lead. ``refusal``
         returns why a client may not run an operation, or None if it may. ``audit`` passes a request to the
-        audit log."""
+        audit log. ``under_way`` tracks the unanswered requests. ``of_groups`` serves requests about a group,
+        ``of_cluster`` requests about the cluster, and ``observation`` the dashboard's queries."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
@@ -186,8 +187,9 @@ class Administration:
         self._under_way.replied(payload)
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Continues a waiting request once its ReadIndex round, or the record that it proposed, is
-        answered."""
+        """Continues the admin request that waited for ``answer``. The answer is either the result of the
+        ReadIndex round that precedes the request, or the group's answer to a record that the request has
+        proposed."""
         waiting = self._under_way.find(origin.request)
         asked = None if waiting is None else waiting.asked
         if asked is not None and answer[0] == Code.OK and self._is_change(asked[1]):
@@ -293,8 +295,8 @@ class Administration:
         self._groups.touch(driver)
 
     def _state_checked(self, origin: Origin, asked: tuple[GroupId, str, list[Any]], code: int) -> None:
-        """Runs or refuses a request after its ReadIndex round. ``code`` is OK if the round confirmed that
-        this node's state is current."""
+        """Runs or refuses an admin request after its ReadIndex round. ``asked`` is the request's (group,
+        operation, arguments). ``code`` is OK if the round confirmed that this node's state is current."""
         group, operation, arguments = asked
         driver = self._groups.all.get(group)
         try:
@@ -317,7 +319,8 @@ class Administration:
             self._under_way.reply(origin, self._observation.of_groups[operation](driver, arguments))
 
     def _for_cluster(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
-        """Runs a request about the cluster at the leader of group 0, and answers once its last record is
+        """Runs an admin request about the cluster, on the leader of group 0. If the request changes
+        something, this proposes its records to group 0, and the answer follows once the last record is
         applied."""
         outcome = self._of_cluster.run(self._now_ms, operation, arguments)
         if not outcome.records:

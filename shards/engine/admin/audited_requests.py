@@ -80,7 +80,8 @@ class AuditedRequests:
             self._end(connection, request, outcome_of(code), text)
 
     def closed(self, connection: int) -> None:
-        """Forgets a closed connection's backup. Its unanswered requests are still audited when they end."""
+        """Forgets that the audit log already has a line for the backup that a now closed connection was
+        taking. The connection's unanswered requests are still audited when they end."""
         self._saving.pop(connection, None)
 
     def _end(self, connection: int, request: int, outcome: str, reason: str) -> None:
@@ -95,8 +96,13 @@ class AuditedRequests:
             self._audit.note(guard.caller, operation, target, outcome, reason)
 
     def _has_line(self, guard: Guard, begun: int | None, outcome: str) -> bool:
-        """Tracks which groups a backup has begun to read. Returns whether that backup already has a line in
-        the audit log."""
+        """Returns whether a ``backup`` request belongs to a backup that is already in the audit log. A backup
+        takes many requests, but gets one line.
+
+        ``begun`` is the group that the request starts to read, or None if it continues one. The group is
+        remembered if ``outcome`` is a success. A connection that starts the same group again has begun a new
+        backup.
+        """
         groups = self._saving.get(guard.connection)
         read: set[int] = set()
         if begun is not None and outcome == Outcome.DONE:
@@ -115,7 +121,8 @@ class AuditedRequests:
 
 
 def _begun_group(arguments: list[Any]) -> int | None:
-    """Returns the group id of a ``backup`` request that asks for piece 0; None for any other piece."""
+    """Returns the id of the group that a ``backup`` request with these arguments starts to read. Returns None
+    if the request asks for a later piece of the group's state than the first."""
     if [type(argument) for argument in arguments] == [int, int, int] and arguments[2] == 0:
         return int(arguments[0])
     return None

@@ -104,10 +104,15 @@ class ClusterAdministration:
         wall_s: Callable[[], float] = lambda: 0.0,
         forecast: Callable[[int, ClusterState], list[str]] = lambda now_ms, cluster: [],
     ) -> None:
-        """``quota_use``: what the namespaces that have quotas use, by kind, as counted last. ``database``
-        describes the database that keeps the cluster's data, if one does. ``refresh_database`` brings that
-        description up to date within a ReadIndex round. ``forecast`` describes the next doubling of the
-        groups."""
+        """``connected_peers`` maps peers to their boot ids, and ``working_peers`` omits the peers whose disks
+        hang. ``observations(now_ms)`` returns what the balancer has observed about nodes and groups.
+        ``quota_use`` has the last counted usage of each namespace with a quota, by resource, such as
+        ``keys``.
+
+        ``database`` describes the PostgreSQL database that keeps the cluster's data, if there is one.
+        ``refresh_database`` brings that description up to date within a ReadIndex round. ``forecast`` returns
+        lines of text about the next automatic doubling of the number of groups.
+        """
         self._database: Final = database
         self._refresh_database: Final = refresh_database
         self._node: Final = node
@@ -147,8 +152,9 @@ class ClusterAdministration:
         }
 
     def prepare(self, operation: str) -> None:
-        """Starts refreshing the data that ``operation`` will check. Call it before the ReadIndex round that
-        precedes :meth:`run`."""
+        """For the operation ``upgrade``, starts to read again which releases the processes of a PostgreSQL
+        cluster run. Other operations need no preparation. Call it before the ReadIndex round that precedes
+        :meth:`run`."""
         if operation == "upgrade":  # An older standby may have started since the reports were last read.
             self._refresh_database()
 
@@ -178,7 +184,8 @@ class ClusterAdministration:
     # --- The cluster --------------------------------------------------------------------------------
 
     def _describe(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[]``: describes the cluster's nodes, its settings, and the changes in progress."""
+        """Serves the admin request ``cluster``, which has no arguments. Describes the cluster's nodes, its
+        settings, and the changes in progress."""
         check_types(arguments, [])
         replicas: Counter[int] = Counter()
         leaderships: Counter[int] = Counter()
@@ -250,8 +257,8 @@ class ClusterAdministration:
         return Outcome(description)
 
     def _plan(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[whether to spread the slots evenly too]``: lists the steps that the balancer would take until
-        the cluster is balanced. Changes nothing."""
+        """Serves the admin request ``plan`` with the arguments ``[whether to spread the slots evenly too]``.
+        Lists the steps that the balancer would take until the cluster is balanced. Changes nothing."""
         check_types(arguments, [bool])
         doubling = self._forecast(self._now_ms, cluster) if arguments[0] else []
         if arguments[0]:
@@ -263,7 +270,8 @@ class ClusterAdministration:
         return Outcome(plan)
 
     def _upgrade(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[level]``: raises the cluster's feature level to ``level``; ``[]``: to this release's level.
+        """Serves the admin request ``upgrade``. With the arguments ``[level]``, it raises the cluster's
+        feature level to ``level``, and without arguments to this release's level.
 
         This release's command line always passes the level. So a leader with an older release refuses the
         request, instead of raising the cluster only to its own, lower level.
@@ -282,13 +290,15 @@ class ClusterAdministration:
         return Outcome(value, [level_record(level)])
 
     def _pause(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[whether to pause]``: pauses or resumes the balancer."""
+        """Serves the admin request ``pause`` with the arguments ``[whether to pause]``. Pauses or resumes the
+        balancer."""
         check_types(arguments, [bool])
         record = setting_record(Setting.PAUSED, arguments[0] or None)
         return Outcome({"paused": arguments[0]}, [record])
 
     def _rebalance(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[]``: asks the balancer to spread the slots evenly over the groups."""
+        """Serves the admin request ``rebalance``, which has no arguments. Asks the balancer to spread the
+        slots evenly over the groups."""
         check_types(arguments, [])
         _check_running(cluster)
         return Outcome({"started": True}, [setting_record(Setting.SLOTS, EVEN)])
@@ -296,8 +306,8 @@ class ClusterAdministration:
     # --- Nodes --------------------------------------------------------------------------------------
 
     def _remove(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[node, whether to cancel]``: starts moving all replicas off a node in order to remove it from the
-        cluster, or cancels that removal."""
+        """Serves the admin request ``member-remove`` with the arguments ``[node, whether to cancel]``. Starts
+        moving all replicas off a node in order to remove it from the cluster, or cancels that removal."""
         check_types(arguments, [int, bool])
         member = _member(cluster, arguments[0])
         name = cluster.shard_map.nodes[member.node].name
@@ -331,7 +341,8 @@ class ClusterAdministration:
         return Outcome(value, [member_record(entry, entry._replace(state=state)) for entry in host_members])
 
     def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
-        """Raises Refusal if the cluster cannot do without the nodes of a host."""
+        """Raises :class:`Refusal` if the nodes ``leaving``, which share a host, cannot be removed now: no
+        other node would keep the data, or groups would have no quorum."""
         nodes = cluster.shard_map.nodes
         name = nodes[leaving[0].node].name
         going = [*leaving, *_leaving(cluster)]
@@ -355,14 +366,16 @@ class ClusterAdministration:
             raise Refusal(f"group {stuck[0]} has no quorum at present, so its replicas cannot change")
 
     def _without_quorum(self, cluster: ClusterState, members: list[Member]) -> list[int]:
-        """The groups that have no quorum at present, and a voter on one of the nodes."""
+        """Returns the groups that have no quorum at present, and that have a voter on one of the nodes in
+        ``members``."""
         nodes, working = {member.node for member in members}, {self._node, *self._working}
         return without_majority(cluster, nodes, working, self._seen().voters or {})
 
     def _replace(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[old node, new node or 0]``: moves the old node's replicas to the new node. With 0, they go to
-        the next node that joins under the old name. An optional third argument, True, replaces the old node
-        even if a group needs it to regain its majority."""
+        """Serves the admin request ``member-replace`` with the arguments ``[old node, new node or 0]``. Moves
+        the old node's replicas to the new node. With 0, they go to the next node that joins under the old
+        name. An optional third argument, True, replaces the old node even if a group needs it to regain its
+        majority."""
         check_types(arguments, [int, int, bool] if len(arguments) > 2 else [int, int])
         _check_running(cluster)
         old, nodes = _member(cluster, arguments[0]), cluster.shard_map.nodes
@@ -417,7 +430,8 @@ class ClusterAdministration:
         return Outcome(value, records)
 
     def _spare_after(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[seconds]``: sets how long a node must be away before a spare takes its place."""
+        """Serves the admin request ``spare-after`` with the arguments ``[seconds]``. Sets how long a node
+        must be away before a spare takes its place."""
         check_types(arguments, [float])
         seconds = arguments[0]
         if not SPARE_AFTER_MIN_S <= seconds < math.inf:
@@ -425,7 +439,8 @@ class ClusterAdministration:
         return Outcome({"spare_after_s": seconds}, [setting_record(Setting.SPARE_AFTER, seconds)])
 
     def _copy_after(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[seconds]``: sets how long a node must be down before others get its replicas; 0: never."""
+        """Serves the admin request ``copy-after`` with the arguments ``[seconds]``. Sets how long a node must
+        be down before others get its replicas; 0: never."""
         check_types(arguments, [float])
         if cluster.level < LEVEL_OF_COPIES:
             raise Refusal(COPIES_NEED_UPGRADE)
@@ -435,7 +450,8 @@ class ClusterAdministration:
         return Outcome({"copy_after_s": seconds}, [setting_record(Setting.COPY_AFTER, seconds)])
 
     def _set_replicas(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[count]``: sets the number of replicas of each group."""
+        """Serves the admin request ``replicas-set`` with the arguments ``[count]``. Sets the number of
+        replicas of each group."""
         check_types(arguments, [int])
         if cluster.level < LEVEL_OF_COPIES:
             raise Refusal(COPIES_NEED_UPGRADE)
@@ -459,8 +475,8 @@ class ClusterAdministration:
         return Outcome({"replicas": count}, [setting_record(Setting.REPLICAS, count)])
 
     def _timing(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[election timeout, heartbeat interval]``: sets both, in milliseconds. -1 leaves a value
-        unchanged."""
+        """Serves the admin request ``timing`` with the arguments ``[election timeout, heartbeat interval]``.
+        Sets both, in milliseconds. -1 leaves a value unchanged."""
         check_types(arguments, [int, int])
         timing = Timing(
             *[old if new == -1 else new for old, new in zip(timing_of(cluster), arguments, strict=True)]
@@ -471,7 +487,8 @@ class ClusterAdministration:
         return Outcome(describe_timing(timing), [setting_record(Setting.TIMING, value)])
 
     def _leader_zone(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[zone]``: sets the preferred zone for leaders. An empty string removes the preference."""
+        """Serves the admin request ``leader-zone`` with the arguments ``[zone]``. Sets the preferred zone for
+        leaders. An empty string removes the preference."""
         check_types(arguments, [str])
         zone = arguments[0] or None
         zones = {dict(member.labels).get(ZONE, "") for member in cluster.members.values()} - {""}
@@ -481,7 +498,9 @@ class ClusterAdministration:
         return Outcome({"leader_zone": zone}, [setting_record(Setting.LEADER_ZONE, zone)])
 
     def _set_quota(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[namespace, keys]``: limits the keys of a namespace; 0: removes all its limits."""
+        """Serves the admin request ``quota-set`` with the arguments ``[namespace, keys]``. Limits how many
+        keys a namespace may have. If ``keys`` is 0, it removes all of the namespace's quotas, also those on
+        other resources."""
         check_types(arguments, [str, int])
         namespace, keys = arguments
         before = _limits(cluster, namespace, [keys])
@@ -490,8 +509,9 @@ class ClusterAdministration:
         return Outcome(value, quota_records(cluster.settings, namespace, limits))
 
     def _set_limits(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[namespace, kind, limit, …]``: limits what a namespace may use of each kind; 0: removes that
-        limit."""
+        """Serves the admin request ``limits-set`` with the arguments ``[namespace, resource, limit, …]``.
+        Sets a namespace's quota for each given resource: ``keys``, ``bytes``, ``waiting_calls`` or
+        ``watches``. A limit of 0 removes that quota."""
         check_types(arguments, [str, *([str, int] * max(1, len(arguments) // 2))])
         namespace, *pairs = arguments
         changed = dict(zip(pairs[::2], pairs[1::2], strict=True))
@@ -504,8 +524,8 @@ class ClusterAdministration:
         return Outcome(value, quota_records(cluster.settings, namespace, limits))
 
     def _quotas(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[]``: lists each namespace's quotas and its last measured usage. The field ``quota`` holds the
-        limit on keys."""
+        """Serves the admin request ``quotas``, which has no arguments. Lists each namespace's quotas and its
+        last measured usage. The field ``quota`` holds the limit on keys."""
         check_types(arguments, [])
         over, rows = reached(cluster.settings), []
         for namespace, limits in sorted(quotas(cluster.settings).items()):
@@ -524,7 +544,8 @@ class ClusterAdministration:
     # --- Groups and slots ---------------------------------------------------------------------------
 
     def _add_groups(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[count]``: creates groups, and gives them their share of the slots."""
+        """Serves the admin request ``group-add`` with the arguments ``[count]``. Creates groups, and gives
+        them their share of the slots."""
         check_types(arguments, [int])
         _check_running(cluster)
         count = arguments[0]
@@ -543,7 +564,8 @@ class ClusterAdministration:
         ]
 
     def _remove_groups(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[group that gets the slots or -1, groups…]``: empties groups and removes them. With -1, all other
+        """Serves the admin request ``group-remove`` with the arguments
+        ``[group that gets the slots or -1, groups…]``. Empties groups and removes them. With -1, all other
         groups share their slots. Groups that are already removed are ignored."""
         check_types(arguments, [int] * max(2, len(arguments)))
         _check_running(cluster)
@@ -569,7 +591,8 @@ class ClusterAdministration:
         return Outcome({"groups": named, "target": None if target < 0 else target}, records)
 
     def _split(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[group]``: creates a new group, and moves every second slot of ``group`` to it."""
+        """Serves the admin request ``group-split`` with the arguments ``[group]``. Creates a new group, and
+        moves every second slot of ``group`` to it."""
         check_types(arguments, [int])
         _check_group(cluster, arguments[0])
         slots = cluster.shard_map.slots_of(arguments[0])[1::2]
@@ -579,7 +602,8 @@ class ClusterAdministration:
         return Outcome({"group": cluster.next_group, "slots": len(slots)}, records)
 
     def _move_slots(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[group, first slot, last slot, …]``: moves ranges of slots to the group."""
+        """Serves the admin request ``slot-move`` with the arguments ``[group, first slot, last slot, …]``.
+        Moves ranges of slots to the group."""
         check_types(arguments, [int] * max(3, len(arguments) | 1))
         target, *bounds = arguments
         _check_group(cluster, target)
@@ -632,7 +656,9 @@ def _process_without_level(database: Database, level: int) -> str:
 
 
 def _limits(cluster: ClusterState, namespace: str, limits: Iterable[int]) -> dict[str, int]:
-    """Returns a namespace's current quotas. Raises :class:`Refusal` if the new ``limits`` cannot be set."""
+    """Validates a request to set a namespace's quotas to the numbers ``limits``, and returns its current
+    quotas by resource, such as ``keys``. Raises :class:`Refusal` for an invalid namespace, a negative limit,
+    or a feature level without quotas."""
     if cluster.level < LEVEL_OF_ACCESS:
         raise Refusal("the cluster has no quotas yet: run `quorate cluster upgrade` first")
     try:
@@ -644,7 +670,8 @@ def _limits(cluster: ClusterState, namespace: str, limits: Iterable[int]) -> dic
 
 
 def _leaving(cluster: ClusterState) -> list[Member]:
-    """The nodes that are being removed. A process that joins meanwhile leaves with its host."""
+    """Returns the nodes that are being removed. If a host that runs several nodes is being removed, all its
+    nodes are included, even a node that has joined since the removal began."""
     leaving = [member for member in cluster.members.values() if member.state == NodeState.LEAVING]
     return [process for member in leaving for process in with_its_processes(cluster, member)]
 

@@ -13,17 +13,21 @@ from quorate.shards.replica.system.state import ClusterState, Setting
 
 
 def drain(cluster: ClusterState, arguments: list[Any]) -> Outcome:
-    """``[node]``: keeps leaderships away from the node."""
+    """Serves the admin request ``member-drain`` with the arguments ``[node]``. Keeps leaderships away from
+    the node."""
     return _set_drained(cluster, arguments, is_drained=True)
 
 
 def undrain(cluster: ClusterState, arguments: list[Any]) -> Outcome:
-    """``[node]``: lets the node lead again, also if the balancer has drained it."""
+    """Serves the admin request ``member-undrain`` with the arguments ``[node]``. Lets the node lead groups
+    again. It does not matter whether an administrator took its leaderships away, or the balancer did because
+    the node was slow."""
     return _set_drained(cluster, arguments, is_drained=False)
 
 
 def check_transfer(cluster: ClusterState, arguments: list[Any]) -> None:
-    """Refuses a ``group-transfer`` to a drained node, which would hand the group on at once."""
+    """Raises :class:`Refusal` if a request to transfer a group's leadership, with the arguments ``[node]``,
+    names a drained node. Such a node should not lead, and would pass the leadership on at once."""
     for node in drained_nodes(cluster):
         if arguments == [node]:
             host = host_of_node(cluster.shard_map.nodes[node].name)

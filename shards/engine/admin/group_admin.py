@@ -52,8 +52,9 @@ class GroupAdministration:
         wait: Callable[[int, Origin], int],
         reply: Callable[[Origin, Value], None],
     ) -> None:
-        """``wait`` registers a request as pending until its record is applied, and ``reply`` answers a
-        request. See ``pending_requests.py``."""
+        """``touch`` schedules a group for the engine's next round. ``read_backup`` reads a piece of a group's
+        state for a backup. ``wait(now_ms, origin)`` registers an admin request as pending until its record is
+        applied, and returns an id for it. ``reply`` answers a request. See ``pending_requests.py``."""
         self._node: Final = node
         self._touch: Final = touch
         self._outbox: Final = outbox
@@ -86,11 +87,14 @@ class GroupAdministration:
             self._reply(origin, self._values[operation](driver, arguments))
 
     def _group(self, driver: GroupDriver, arguments: list[Any]) -> Value:
-        """``[]``: describes the group as its leader sees it."""
+        """Serves the admin request ``group``, which has no arguments. Describes the group as its leader sees
+        it."""
         return describe_replica(driver)
 
     def _transfer(self, driver: GroupDriver, arguments: list[Any]) -> Value:
-        """``[node]``: begins to transfer the leadership to that node. False if it leads already."""
+        """Serves the admin request ``group-transfer`` with the arguments ``[node]``. Begins to transfer the
+        group's leadership to that node, and returns True. Returns False if that node already leads the
+        group."""
         if [type(item) for item in arguments] != [int]:
             raise Refusal("a leadership transfer needs a node id")
         to = [replica for replica, node in driver.leadership.nodes.items() if node == arguments[0]]
@@ -110,8 +114,9 @@ class GroupAdministration:
         return True
 
     def _backup(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
-        """``[transfer id, piece number]``: answers a client that takes a backup with that piece of the
-        group's encoded state; see ``snapshots/backups.py``."""
+        """Serves the admin request ``backup`` with the arguments ``[transfer id, piece number]``. A client
+        downloads the group's encoded state in numbered pieces, under a transfer id of its choice. This
+        replies with one piece; see ``snapshots/backups.py``."""
         if [type(item) for item in arguments] != [int, int] or min(arguments) < 0:
             raise Refusal("a backup needs the numbers of a transfer and a piece")
         transfer, piece = arguments
@@ -121,8 +126,9 @@ class GroupAdministration:
     # --- Sessions -----------------------------------------------------------------------------------
 
     def _sessions(self, driver: GroupDriver, arguments: list[Any]) -> SessionPage:
-        """``[session number]``: lists a page of the group's sessions with higher numbers. The answer's field
-        ``behind`` is the argument for the next page, or None after the last page."""
+        """Serves the admin request ``sessions`` with the arguments ``[session number]``. Lists one page of
+        the group's sessions in the order of their session numbers, starting after the given number. The
+        answer's field ``behind`` is the argument for the next page, or None after the last page."""
         if [type(item) for item in arguments] != [int]:
             raise Refusal("a list of sessions needs the number to continue behind")
         page = list(islice(driver.applier.inspection.sessions_behind(arguments[0]), PAGE_SESSIONS + 1))
@@ -133,8 +139,9 @@ class GroupAdministration:
         }
 
     def _session(self, driver: GroupDriver, arguments: list[Any]) -> Value:
-        """``[session id]``: lists the session's registrations in the group. It has more than one if some came
-        with slots from other groups."""
+        """Serves the admin request ``session`` with the arguments ``[session id]``. Lists the session's
+        registrations in the group. There can be several, since a slot that moves here from another group
+        brings its registrations along."""
         return [self._describe_session(driver, number) for number in _find_session(driver, arguments)]
 
     def _holds(self, driver: GroupDriver, arguments: list[Any]) -> Value:
@@ -167,8 +174,9 @@ class GroupAdministration:
         }
 
     def _end_session(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
-        """``[session id]``: logs that the session's lease must not be renewed any more. False if there is no
-        such session."""
+        """Serves the admin request ``session-end`` with the arguments ``[session id]``. Ends a session in
+        this group, by logging that its lease must not be renewed any more. The reply to ``origin`` is True
+        once that is applied, or False if there is no such session."""
         numbers = _find_session(driver, arguments)
         if not numbers:
             self._reply(origin, False)
@@ -180,7 +188,8 @@ class GroupAdministration:
 
 
 def _find_session(driver: GroupDriver, arguments: list[Any]) -> list[int]:
-    """The numbers of a session's registrations in the group."""
+    """Returns the session number of each registration that a session has in the group. Raises
+    :class:`Refusal` unless ``arguments`` is ``[session id]``."""
     if len(arguments) != 1 or type(arguments[0]) is not bytes:
         raise Refusal("a session id consists of bytes")
     return driver.applier.inspection.sessions_of(arguments[0])

@@ -57,7 +57,8 @@ partitions (0 if it is not partitioned)."""
 
 
 class Observation:
-    """Answers the admin requests that inspect a node, or the holders, waiters and names in a group."""
+    """Answers the read-only admin requests of dashboards: a node's condition and load, the sessions that hold
+    or await locks and other grants, and the names of primitives."""
 
     __slots__ = (
         "_boot_id",
@@ -90,8 +91,10 @@ class Observation:
         connected_peers: Iterable[NodeId],
         note_cut: Callable[[int, NodeId], object],
     ) -> None:
-        """``note_cut`` is called with the time and a peer when that peer reports that it should not lead,
-        because its link to another node is cut."""
+        """``journal(now_ms, after)`` returns the node's recent events whose serial number is above ``after``.
+        ``busiest(now_us)`` returns estimated counts of recent calls, and the seconds that they cover.
+        ``note_cut(now_ms, peer)`` is called when a peer reports that it should not lead, because it cannot
+        reach some other node."""
         self._connected_peers: Final = connected_peers
         self._note_cut: Final = note_cut
         self._cluster: Final = cluster
@@ -132,9 +135,10 @@ class Observation:
         return [describe_replica(driver) for _, driver in sorted(self._groups.items())]
 
     def _observe(self, now_ms: int, arguments: list[Any]) -> NodeObservation:
-        """``[boot id, entry number]``: returns the node's status, the condition of its process, and the
-        entries after that number in its list of recent events (its journal). If the boot id differs, the node
-        has restarted, and returns the whole list."""
+        """Serves the admin request ``observe`` with the arguments ``[boot id, event number]``. Returns the
+        node's status, the condition of its process, and the recent events, such as lost connections, that the
+        caller has not seen. The arguments come from the caller's previous answer, and identify the last event
+        in it. If the node has restarted since, it returns all recent events."""
         _check(arguments, [str, int])
         boot = self._boot_id.hex()
         waiting = [
@@ -151,8 +155,8 @@ class Observation:
         }
 
     def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, SessionClient]:
-        """``[session id, …]``: the clients of these sessions that are connected to the node, by session id in
-        hexadecimal digits."""
+        """Serves the admin request ``clients`` with the arguments ``[session id, …]``. Returns the clients of
+        these sessions that are connected to the node, by session id in hexadecimal digits."""
         _check(arguments, [bytes] * len(arguments))
         wanted = set(arguments[:SESSIONS_MAX])
         clients: dict[str, SessionClient] = {}
@@ -164,8 +168,15 @@ class Observation:
         return clients
 
     def _use(self, now_ms: int, arguments: list[Any]) -> Value:
-        """``[renew, primitives]``: returns these primitives' quota usage in the groups that this node leads;
-        see ``shards/node/namespace_use.py``. If ``renew`` is true, the node also starts a new count."""
+        """Serves the admin request ``use`` with the arguments ``[renew, primitives]``. Returns this node's
+        share of what some primitives use, so that the leader of group 0 can enforce quotas. ``primitives``
+        has each primitive's id and number of partitions, packed as :data:`PRIMITIVE`.
+
+        The result has the total ``bytes`` and ``waiting_calls`` in the groups that this node leads, and the
+        ``watches`` that it serves. Bytes are counted in the background, and further fields show that
+        progress; see ``shards/node/namespace_use.py``. If ``renew`` is true, partitions that may have changed
+        are counted again.
+        """
         _check(arguments, [bool, bytes])
         renew, primitives = arguments
         if len(primitives) % PRIMITIVE.size:
@@ -173,8 +184,14 @@ class Observation:
         return dict(self._process.use_of(primitives, renew))
 
     def _view(self, now_ms: int, arguments: list[Any]) -> Value:
-        """``[asking node, whether the asking node should not lead]``: returns the peers that this node is
-        connected to, and a digest of its users and rights; see ``shards/node/cut_links.py``."""
+        """Serves the admin request ``view`` with the arguments
+        ``[asking node, whether the asking node should not lead]``. Answers a peer that looks for broken
+        network links; see ``shards/node/cut_links.py``.
+
+        Returns the peers that this node is connected to, its shard map's version, whether access control is
+        on, and a hash of the users and rights that it knows. If the second argument is true, this node
+        returns no leaderships to the asking node for a while.
+        """
         _check(arguments, [int, bool])
         state, asking = self._cluster.state, NodeId(arguments[0])
         if state is None:
@@ -191,7 +208,8 @@ class Observation:
         }
 
     def _busiest(self, now_ms: int, arguments: list[Any]) -> Busiest:
-        """``[]``: the primitives, the keys and the sessions with the most calls at this node lately."""
+        """Serves the admin request ``busiest``, which has no arguments. Returns the primitives, the keys and
+        the sessions with the most calls at this node lately."""
         _check(arguments, [])
         samples, span_s = self._sampled(now_ms * 1000)
         primitives: Counter[tuple[int, PrimitiveId, bytes]] = Counter()
@@ -237,7 +255,9 @@ class Observation:
         return next((name for name in candidates if name is not None), None)
 
     def _contended(self, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
-        """``[]``: lists the partitions in which sessions wait, each with its waiters and holders."""
+        """Serves the admin request ``contended``, which has no arguments. Lists the group's partitions in
+        which a session waits, for example for a lock. Each comes with the sessions that wait there, and the
+        sessions that hold a grant."""
         _check(arguments, [])
         inspection = driver.applier.inspection
         partitions = [
@@ -247,7 +267,8 @@ class Observation:
         return [partition for partition in partitions if any(claim["waits"] for claim in partition["claims"])]
 
     def _held(self, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
-        """``[session id]``: the partitions in which the session holds something or waits."""
+        """Serves the admin request ``held`` with the arguments ``[session id]``. Lists the group's partitions
+        in which the session holds or awaits a grant, such as a lock."""
         _check(arguments, [bytes])
         held = driver.applier.inspection.held_by(arguments[0], CONTENDED_MAX)
         return [self._describe(driver, target) for target in held]
@@ -265,8 +286,9 @@ class Observation:
         }
 
     def _claims(self, driver: GroupDriver, arguments: list[Any]) -> list[Claim]:
-        """``[slot, slot of the primitive's id, revision of that id, partition]``: lists the partition's
-        holders and waiters."""
+        """Serves the admin request ``claims`` with the arguments ``[partition's slot, id slot, id revision,
+        partition number]``. Lists the sessions that hold or await a grant, such as a lock, in one partition.
+        The two middle arguments together are the primitive's id."""
         _check(arguments, [int] * 4)
         slot, place, revision, partition = arguments
         return self._listed(driver, (slot, PrimitiveId(place, Revision(revision)), partition))
@@ -284,15 +306,16 @@ class Observation:
         ]
 
     def _name(self, driver: GroupDriver, arguments: list[Any]) -> list[str]:
-        """``[slot, revision]``: returns the namespace and name of the primitive with this id, or an empty
-        list if this group's catalog does not have it."""
+        """Serves the admin request ``name`` with the arguments ``[slot, revision]``. Returns the namespace
+        and name of the primitive with this id, or an empty list if this group's catalog does not have it."""
         _check(arguments, [int] * 2)
         slot, revision = arguments
         return self._name_of(driver, PrimitiveId(slot, Revision(revision))) or []
 
     def _namespaces(self, driver: GroupDriver, arguments: list[Any]) -> Value:
-        """``[start]``: counts the primitives of each namespace in one page of the group's catalog. Also
-        returns the next page's ``start``."""
+        """Serves the admin request ``namespaces`` with the arguments ``[cursor]``. Counts the primitives of
+        each namespace in one page of the group's catalog. Returns the counts as ``namespaces``, and the
+        cursor of the next page as ``following``."""
         _check(arguments, [bytes])
         inspection = driver.applier.inspection
         counted, following = inspection.count_namespaces(arguments[0], NAMES_COUNTED_MAX, NAMESPACES_MAX)

@@ -98,7 +98,9 @@ class UnderWay:
         alarm: Callable[[str], object],
         audited: Callable[[int, int, int, str], None],
     ) -> None:
-        """``audited`` gets connection, request, code and text of each reply to a client of this node."""
+        """``alarm`` logs an unexpected error. ``audited`` is called for each reply to a client of this node,
+        so that the audit log gets the outcome. Its arguments are the connection, the request number, the
+        status code and the error text."""
         self._node: Final = node
         self._send_to_client: Final = send_to_client
         self._send_to_peer: Final = send_to_peer
@@ -128,8 +130,13 @@ class UnderWay:
         changes: int = 1,
         asked: tuple[GroupId, str, list[Any]] | None = None,
     ) -> int:
-        """Registers a pending request, and returns its number on this node. :class:`Waiting` describes the
-        arguments. Raises :class:`Refusal` if too many requests are pending."""
+        """Registers a pending admin request, and returns the number by which :meth:`find` and :meth:`take`
+        look it up. Raises :class:`Refusal` if too many requests are pending.
+
+        ``value`` is the encoded reply to send once the request's records are applied. ``changes`` is how many
+        records it may log; with 0, a timeout means that nothing has changed. ``asked`` is the (group,
+        operation, arguments) of a request that has yet to run.
+        """
         if len(self._waiting) >= UNDER_WAY_MAX:
             raise Refusal("too many administrative requests are under way", Code.OVERLOADED)
         self._next += 1
@@ -147,7 +154,9 @@ class UnderWay:
     def forward(
         self, now_ms: int, nodes: list[NodeId], origin: Origin, operation: str, arguments: list[Any]
     ) -> None:
-        """Forwards a request to the first of these nodes that takes it. Raises :class:`Refusal`."""
+        """Forwards an admin request to the first of ``nodes``. If that node replies that it does not lead the
+        group, the next is tried. Raises :class:`Refusal` if the request is too large, or too many are
+        pending."""
         number = self.wait(now_ms, origin, changes=int(operation not in READ_ONLY))
         try:
             asked = pack([number, operation, *arguments])
@@ -241,7 +250,8 @@ class UnderWay:
 
 
 def decode_section(payload: bytes) -> list[Any]:
-    """Decodes the payload of an ADMIN or ADMIN_REPLY section into a list. Raises ProtocolError."""
+    """Decodes an admin request that a peer has forwarded, or a peer's reply to such a request, into the list
+    of its fields. Raises ProtocolError."""
     try:
         return unpack(payload)
     except ValueError as error:

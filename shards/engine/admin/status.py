@@ -112,8 +112,9 @@ class Status:
         }
 
     def _placements(self) -> tuple[dict[str, list[int]], list[int]]:
-        """Of the groups that this node leads, returns the ones that break a placement rule (by rule), and the
-        ones whose membership is changing. Only a group's leader knows whether the planned voters already
+        """Checks the groups that this node leads, and returns two results. The first maps the name of each
+        placement rule, such as "no two voters on one host", to the groups that break it. The second lists the
+        groups whose membership is changing. Only a group's leader knows whether the planned voters already
         vote."""
         cluster = self._cluster.state
         misplaced: dict[str, list[int]] = {}
@@ -179,8 +180,9 @@ class Status:
         return alarms[:ALARMS_SHOWN_MAX]
 
     def _without_user(self) -> tuple[Counter[str], Counter[str]]:
-        """The clients that access control would refuse, with their number of connections: by address, and by
-        the name in their certificate if they have one."""
+        """Counts the client connections that would be refused if access control were on. Returns the counts
+        by client address, and the counts by the name in the client's certificate, for clients that identify
+        themselves by one."""
         cluster = self._cluster.state
         access = (NO_ACCESS if cluster is None else cluster.access)._replace(is_on=True)
         # Use the union, not the sum: a recent caller of the etcd or gRPC API is in both counters.
@@ -194,8 +196,9 @@ class Status:
 
 
 def encode_status(status: dict[str, Any]) -> bytes:
-    """Encodes a status for an answer. While it is too large, half of the remaining hashes are left out;
-    ``hashes_left_out`` counts them."""
+    """Encodes a node's status for a client. If the result is too large, the list of replicas' state hashes in
+    ``status["hashes"]`` is halved until it fits. The field ``hashes_left_out`` then says how many were
+    dropped."""
     while True:
         try:
             return encode_value(status)

@@ -96,8 +96,9 @@ class AccessAdministration:
     # --- Access control as a whole ------------------------------------------------------------------
 
     def _list(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[]``: describes all users, roles and tokens, if they fit into one answer. ``[list name, key]``:
-        returns the page of ``users``, ``roles`` or ``tokens`` that starts after ``key``."""
+        """Serves the admin request ``access``. Without arguments, it describes all users, roles and tokens,
+        if they fit into one answer. With the arguments ``[list name, key]``, it returns the page of
+        ``users``, ``roles`` or ``tokens`` that starts after the name or token id ``key``."""
         access = cluster.access
         if arguments:
             check_types(arguments, [str, str])
@@ -133,8 +134,8 @@ class AccessAdministration:
         return page
 
     def _switch(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[whether it is on]``: switches access control on or off. Only a caller who is an administrator
-        may switch it on."""
+        """Serves the admin request ``access-switch`` with the arguments ``[whether it is on]``. Switches
+        access control on or off. Only a caller who is an administrator may switch it on."""
         check_types(arguments, [bool])
         on, access = arguments[0], cluster.access
         if on and not access.is_administrator(self._user):
@@ -165,7 +166,8 @@ class AccessAdministration:
     # --- Users --------------------------------------------------------------------------------------
 
     def _set_user(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[name, [role, …]]``: creates a user, or replaces the roles."""
+        """Serves the admin request ``user-set`` with the arguments ``[name, [role, …]]``. Creates a user with
+        these roles, or replaces the roles of an existing user."""
         check_types(arguments, [str, list])
         access, name, roles = cluster.access, _checked(arguments[0], "user"), arguments[1]
         for role in roles:
@@ -178,7 +180,8 @@ class AccessAdministration:
         return Outcome({"name": name, "roles": list(wanted)}, [user_record(name, wanted)])
 
     def _remove_user(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[name]``: removes a user with all tokens."""
+        """Serves the admin request ``user-remove`` with the arguments ``[name]``. Removes a user, and all of
+        that user's tokens."""
         check_types(arguments, [str])
         access, name = cluster.access, normalize("NFC", arguments[0])
         if name not in access.users:
@@ -192,8 +195,10 @@ class AccessAdministration:
     # --- Roles --------------------------------------------------------------------------------------
 
     def _set_role(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[role, right, namespace or null, type or "", name, whether it is a prefix]``: sets the right for
-        one scope. The right ``none`` removes it."""
+        """Serves the admin request ``role-set`` with the arguments ``[role, right, namespace, type, name,
+        whether the name is a prefix]``. Gives a role the right ``read``, ``write`` or ``admin`` for the
+        primitives that match the last four arguments. The right ``none`` removes that entry from the role. A
+        null namespace matches all namespaces, and an empty type all types."""
         check_types([*arguments[:2], *arguments[3:]], [str, str, str, str, bool])
         role, right, namespace, type_, name, is_prefix = arguments
         _check_role(role)
@@ -229,7 +234,8 @@ class AccessAdministration:
             raise Refusal(f"the role {role} has too many long names: use prefixes, or another role") from None
 
     def _remove_role(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[role]``: removes a role that no user has."""
+        """Serves the admin request ``role-remove`` with the arguments ``[role]``. Removes a role that no user
+        has."""
         check_types(arguments, [str])
         role, access = arguments[0], cluster.access
         _check_role(role)
@@ -244,9 +250,9 @@ class AccessAdministration:
     # --- Tokens -------------------------------------------------------------------------------------
 
     def _add_token(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[id, user, hash, creation time, note, optional expiry time]``: adds a token. Times are seconds
-        since 1970. The client generates the token and sends only its hash, so the secret leaves the client's
-        host only when it is used."""
+        """Serves the admin request ``token-add`` with the arguments ``[id, user, hash, creation time, note,
+        optional expiry time]``. Adds a token. Times are seconds since 1970. The client generates the token
+        and sends only its hash, so the secret leaves the client's host only when it is used."""
         check_types(arguments, [str, str, str, int, str, int][: max(5, len(arguments))])
         token, access = Token(*arguments[:5]), cluster.access
         token = token._replace(user=normalize("NFC", token.user))
@@ -274,7 +280,7 @@ class AccessAdministration:
         return Outcome({"id": token.id, "user": token.user}, records)
 
     def _revoke(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[id]``: revokes a token."""
+        """Serves the admin request ``token-revoke`` with the arguments ``[id]``. Revokes a token."""
         check_types(arguments, [str])
         id, access = arguments[0], cluster.access
         if id not in access.tokens:
@@ -288,7 +294,7 @@ class AccessAdministration:
 
 
 def _valid_tokens(access: Access, now_s: float) -> dict[str, str]:
-    """The user of each token that has not expired, by its id."""
+    """Maps the id of each token that has not expired to the name of the token's user."""
     return {id: token.user for id, token in access.tokens.items() if not access.has_expired(id, now_s)}
 
 
@@ -302,8 +308,12 @@ def _roles(access: Access) -> Mapping[str, tuple[Grant, ...]]:
 
 
 def _rows(access: Access, listed: str, behind: str) -> Iterator[tuple[str, list[Any]]]:
-    """Yields each key of the list ``listed`` (users, roles or tokens) that sorts after ``behind``, in order,
-    with its rows. Paging by key rather than by offset stays correct if the list changes between two pages."""
+    """Yields (key, dicts that describe it) for each user, role or token, as ``listed`` selects. The key is a
+    name or a token id. A role has one dict for each of its rights.
+
+    Keys come in order, starting after the key ``behind``. Paging by key rather than by offset stays correct
+    if the list changes between two pages.
+    """
     if listed == "users":
         tokens = Counter(token.user for token in access.tokens.values())
         for name in sorted(key for key in access.users if key > behind):
@@ -346,7 +356,8 @@ def _check_role(role: str) -> None:
 
 
 def _checked(name: str, what: str) -> str:
-    """``name`` in normal form. Raises Refusal if it is no valid name."""
+    """Validates ``name``, and returns it in Unicode normal form. ``what`` says what it names, such as "user"
+    or "namespace". Raises :class:`Refusal` if the name is invalid."""
     try:
         return check_namespace(name) if what == "namespace" else check_name(name, what)
     except (ValueError, TooLarge) as error:

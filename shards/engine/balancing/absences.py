@@ -55,7 +55,8 @@ def plan_absences(state: ClusterState, seen: Observations) -> list[Step]:
 
 
 def _can_be_copied(state: ClusterState, uses: dict[NodeId, NodeUse], node: NodeId) -> bool:
-    """Whether another node could vote instead of ``node`` in a group that has a majority."""
+    """Whether at least one voting replica on ``node``, which is down, could be rebuilt elsewhere: its group
+    still has a majority, and a suitable other node is up. ``uses`` describes all nodes."""
     targets = {use.id for use in uses.values() if use.takes_replicas and use.is_up}
     for placed in state.placements.values():
         voters = [replica for replica in placed if replica.role == ReplicaRole.VOTER]

@@ -51,7 +51,8 @@ class Balancer:
         unfinished: Callable[[], list[GroupId]],
         growth: Growth,
     ) -> None:
-        """``unfinished`` returns the groups led here that do not have the members that they should have."""
+        """``unfinished`` returns the groups that this node leads and whose membership does not match their
+        placement yet. ``growth`` decides when the number of groups doubles automatically."""
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
@@ -158,7 +159,8 @@ class Balancer:
         )
 
     def forecast(self, now_ms: int, cluster: ClusterState) -> list[str]:
-        """Describes the next doubling of the groups, if one is ahead."""
+        """Returns a line for operators that says why and when the number of groups will double automatically,
+        or an empty list if it will not."""
         return self._growth.forecast(now_ms, cluster, self.observations(now_ms))
 
     def is_busy(self, now_ms: int) -> bool:

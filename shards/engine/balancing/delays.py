@@ -47,7 +47,8 @@ class DelayMeter:
     ticks."""
 
     def __init__(self, now_ms: int, process: Process, report: Callable[[int, bytes], None]) -> None:
-        """``report`` takes the time and the report, at the end of each period."""
+        """``report`` is called every ``PERIOD_MS`` with the current time and the encoded recent measurements
+        of disk and CPU latency."""
         self._process: Final = process
         self._report: Final = report
         self._history = b""
@@ -68,8 +69,8 @@ class DelayMeter:
             self._wants_sync, self._timed_round, self._requested_ms = False, round_number, now_ms
 
     def synced(self, now_ms: int, round_number: int) -> None:
-        """Ends the timing of the sampled sync, if it is among the rounds up to ``round_number`` that are now
-        durable."""
+        """Notes that all writes up to ``round_number`` are durable. If that completes the sync whose latency
+        is being measured, the latency is recorded."""
         if 0 <= self._timed_round <= round_number:
             self._syncs_ms.append(now_ms - self._requested_ms)
             self._timed_round = -1

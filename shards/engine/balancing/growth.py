@@ -28,7 +28,8 @@ from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
 
 class Obstacle:
-    """A node's reason against moving slots now: the one byte of an OBSTACLE section. Never renumber."""
+    """The reasons that a node can report to the leader of group 0 against doubling the number of groups now,
+    which would move slots. The values are sent as one byte, so never renumber them."""
 
     NONE: Final = 0
     BACKUP: Final = 1
@@ -46,8 +47,9 @@ _AWAITED: Final = {
 
 
 def _counted_nodes(state: ClusterState) -> list[NodeId]:
-    """Returns the active nodes, whose number is compared with the number of groups. Absent nodes are left
-    out, since they may never return."""
+    """Returns the active nodes. With ``groups = "auto"``, the number of groups doubles once these nodes
+    outnumber the groups. Nodes that are marked absent after a long downtime are left out, since they may
+    never return."""
     absent = absent_nodes(state)
     return [
         node
@@ -93,8 +95,8 @@ def _create_missing(state: ClusterState, seen: Observations) -> list[Step]:
 
 
 class Growth:
-    """Reports this node's obstacles to doubling the number of groups. On the leader of group 0, it also
-    decides when to double."""
+    """Doubles the number of groups once the nodes outnumber them, if the cluster uses ``groups = "auto"``.
+    Every node reports its reasons to wait, such as a running backup, and the leader of group 0 decides."""
 
     def __init__(self, context: NodeContext, *, serves_backup: Callable[[int], bool]) -> None:
         """``serves_backup`` takes the time, and returns whether a backup is reading from this node."""
@@ -144,8 +146,9 @@ class Growth:
         self._obstacles.clear()
 
     def observe(self, now_ms: int, state: ClusterState, seen: Observations) -> None:
-        """Starts or resets the timer that must run out before the groups double, and drops outdated
-        obstacles. Call it also while the balancer is paused."""
+        """Tracks for how long there have been more nodes than groups, with all nodes up. That must last for a
+        while before the number of groups doubles. If a node is down or removed, this also forgets its
+        reported reason to postpone the doubling. Call it even while the balancer is paused."""
         for node in list(self._obstacles):
             if node in seen.away_s or node not in state.members or Setting.AUTO_GROUPS not in state.settings:
                 del self._obstacles[node]
@@ -160,8 +163,8 @@ class Growth:
         return Obstacle.BACKUP in self._obstacles.values()
 
     def plan(self, now_ms: int, state: ClusterState, seen: Observations) -> list[Step]:
-        """Returns the next steps towards doubling the groups. The slot planner takes over once all groups
-        exist."""
+        """Returns the balancer's next steps towards doubling the number of groups: recording the new number,
+        and then creating the groups. Once all groups exist, ``SlotPlanner`` moves slots to them."""
         if missing_groups(state):
             return _create_missing(state, seen)
         if not _should_double(state) or self._delay(now_ms, state, seen):
@@ -170,7 +173,8 @@ class Growth:
         return [Step(setting_record(Setting.AUTO_GROUPS, doubled), _reason(state))]
 
     def forecast(self, now_ms: int, state: ClusterState, seen: Observations) -> list[str]:
-        """Describes the next doubling and what it waits for, if one is ahead."""
+        """Returns a line for operators that says why the number of groups will double and what that waits
+        for, or an empty list if it will not double."""
         if missing_groups(state):
             return [f"the groups are doubling to {state.settings[Setting.AUTO_GROUPS]}"]
         if not _should_double(state):

@@ -34,8 +34,12 @@ def even_out_leaderships(
     load: Mapping[GroupId, int],
     changes_max: int,
 ) -> list[Change]:
-    """Returns up to ``changes_max`` changes of preferred leaders among ``groups``. No replica moves. Updates
-    the leadership counts and loads in ``nodes``."""
+    """Chooses other preferred leaders for up to ``changes_max`` of ``groups``, so that nodes lead similar
+    numbers of groups with similar load. ``load`` has each group's calls per second.
+
+    Returns (group, new placement, reason) for each change. No replica moves. Updates the leadership counts
+    and loads in ``nodes``.
+    """
     drained = drained_nodes(state)
     active = [
         use for use in nodes.values() if use.state == NodeState.ACTIVE and use.is_up and use.id not in drained
@@ -83,8 +87,9 @@ def _hand_over_to(
     load: Mapping[GroupId, int],
     changes_max: int,
 ) -> list[Change]:
-    """Makes one of the ``preferred`` nodes the preferred leader of each group: of the nodes with a replica of
-    the group, the node that leads the fewest groups. Skips a group that has no replica on these nodes."""
+    """Plans to move the leadership of up to ``changes_max`` of ``groups`` to the nodes in ``preferred``. Each
+    group goes to the node that leads the fewest groups, among those with a replica of it. A group without a
+    replica on these nodes is skipped. Returns (group, new placement, reason) for each change."""
     led = _Leaderships(state, groups, nodes)
     changes: list[Change] = []
     for group in groups:
@@ -95,8 +100,9 @@ def _hand_over_to(
 
 
 def _by_host(active: Sequence[NodeUse], nodes: Mapping[NodeId, NodeUse]) -> dict[str, int]:
-    """Counts the leaderships on each host of the ``active`` nodes. The host's other processes count too, so
-    that a restarting process keeps its share."""
+    """Returns how many groups each host should lead, for the hosts of the ``active`` nodes. A host may run
+    several nodes, and all of them count even if they are down, so that a node which is restarting keeps its
+    leaderships."""
     counts = {use.host: 0 for use in active}
     for use in nodes.values():
         if use.host in counts:
@@ -106,7 +112,7 @@ def _by_host(active: Sequence[NodeUse], nodes: Mapping[NodeId, NodeUse]) -> dict
 
 def _evens_out(source: NodeUse, target: NodeUse, hosts: Mapping[str, int]) -> bool:
     """Whether moving one leadership from ``source`` to ``target`` improves the balance between hosts or, if
-    that stays the same, between nodes."""
+    that stays the same, between nodes. ``hosts`` has the number of leaderships on each host."""
     apart = hosts[source.host] - hosts[target.host]
     if source.host != target.host and apart != 1:
         return apart > 1
@@ -119,7 +125,8 @@ def _differ(active: Sequence[NodeUse]) -> bool:
 
 
 class _Leaderships:
-    """An index of groups, first by their preferred leader and then by each other node that has a replica."""
+    """Finds leadership transfers that balance the nodes. For each pair of nodes, it lists the groups that the
+    first node should lead and could hand to the second, which has a replica too."""
 
     __slots__ = ("_groups", "_nodes", "_state")
 
@@ -136,7 +143,9 @@ class _Leaderships:
                 by_heir.setdefault(replica.node, []).append(group)
 
     def hand_over(self, group: GroupId, to: NodeId, load: Mapping[GroupId, int]) -> Change:
-        """Makes another node the preferred leader. The group then stays as it is for the rest of the plan."""
+        """Plans to make the node ``to`` the group's preferred leader, and returns (group, new placement,
+        reason). Updates both nodes' leadership counts and loads; ``load`` has each group's calls per second.
+        Later searches for transfers skip the group."""
         placed = self._state.placements[group]
         old, new = self._nodes[placed[0].node], self._nodes[to]
         by_heir = self._groups[old.id]
@@ -184,8 +193,9 @@ class _Leaderships:
     def find_exchange(
         self, active: Sequence[NodeUse], load: Mapping[GroupId, int]
     ) -> list[tuple[GroupId, NodeId]] | None:
-        """Two groups that the busiest node and a less busy one should exchange, if that evens out the load
-        markedly."""
+        """Finds two groups whose leaderships the busiest node and a less busy node should swap. ``load`` has
+        each group's calls per second. Returns (group, new leader) for both groups, or None if no swap evens
+        out the load markedly."""
         if not _differ(active):
             return None
         busiest = active[0]

@@ -13,8 +13,11 @@ def without_majority(
     cluster: ClusterState, nodes: Set[NodeId], connected: Set[NodeId], reported: Mapping[GroupId, int]
 ) -> list[int]:
     """Returns the groups that have a voter on one of ``nodes``, and no majority on the ``connected`` nodes.
-    ``reported`` has the checksum of each group's actual voters, which shows whether its membership is
-    changing; see ``Observations.voters``."""
+
+    ``reported`` has, for each group, the sum of its voters' replica ids as its leader reported it. If that
+    differs from the placement, the membership is changing, and both the old and the new voters need a
+    majority.
+    """
     groups: list[int] = []
     for group, placed in cluster.placements.items():
         quorums = [{replica.node for replica in placed if replica.role == ReplicaRole.VOTER}]

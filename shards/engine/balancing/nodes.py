@@ -41,14 +41,14 @@ class NodeUse:
         self.name: Final = name
         self.host: Final = host_of_node(name)
         self.neighbours: list[NodeId] = []
-        """The other nodes of its host."""
+        """The other nodes on this node's host."""
         self.state: Final = state
         self.takes_over: Final = takes_over
         self.zone: Final = zone
         self.is_up: Final = is_up
         self.location: Final = Location(self.host, zone, is_up)
         self.is_absent = False
-        """Whether it has been down for so long that other nodes get its replicas."""
+        """Whether this node has been down for so long that other nodes get its replicas."""
         self.replicas = 0
         """The number of replicas on this node that are not being removed."""
         self.leaving = 0
@@ -62,8 +62,8 @@ class NodeUse:
 
     @property
     def takes_replicas(self) -> bool:
-        """Whether the node should hold replicas: it is active and not marked absent, though it may be
-        down."""
+        """Whether the balancer should keep replicas on this node. The node must be an active member. It may
+        be down, unless it has been down for so long that it is marked absent."""
         return self.state == NodeState.ACTIVE and not self.is_absent
 
 
@@ -74,7 +74,8 @@ def absent_nodes(state: ClusterState) -> set[NodeId]:
 
 
 def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
-    """Creates a :class:`NodeUse` for each member, with all counts still at zero."""
+    """Returns, for each node of the cluster, the object in which the planner counts its replicas, leaderships
+    and load. All counts are still zero."""
     uses: dict[NodeId, NodeUse] = {}
     zones: dict[str, str] = {}
     for member in state.members.values():
@@ -96,7 +97,7 @@ def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
 
 
 def zone_by_host(uses: dict[NodeId, NodeUse]) -> dict[str, str]:
-    """The hosts that take replicas, with their zones."""
+    """Maps the name of each host on which the balancer may keep replicas to the host's zone."""
     return {use.host: use.zone for use in uses.values() if use.takes_replicas}
 
 
@@ -110,9 +111,12 @@ def survival_of(placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], *a
 def barred(
     placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], without: NodeId | None
 ) -> list[NodeId]:
-    """Returns the nodes that must not get a new replica of a group: nodes that have a replica, and other
-    nodes on the hosts of the replicas that stay. ``without`` is the node whose replica is being replaced.
-    Other nodes on its host are allowed, since one joint change swaps the two voters."""
+    """Returns the nodes that must not get a new replica of the group with the placement ``placed``: nodes
+    that have a replica, and nodes that share a host with a replica that stays.
+
+    ``without`` is the node whose replica is being replaced. Other nodes on its host are allowed, since a
+    single membership change swaps the old voter for the new one.
+    """
     nodes: list[NodeId] = []
     for replica in placed:
         nodes.append(replica.node)
@@ -127,8 +131,9 @@ class Candidates:
     __slots__ = ("_incoming_max", "_successors", "_up", "by_zone", "least")
 
     def __init__(self, uses: Sequence[NodeUse], limits: Limits, full: frozenset[NodeId]) -> None:
-        """``full``: the nodes whose disks are full. If such a node is at its limit of incoming replicas,
-        groups choose another zone instead of waiting for it."""
+        """``uses`` describes all nodes, and ``limits`` says how many replicas a node may receive at once. A
+        group normally waits for a node at that limit if the node's zone is the best choice. It does not wait
+        for the nodes in ``full``, whose disks are full, and chooses another zone instead."""
         self._incoming_max: Final = limits.incoming
         self._successors: Final[dict[NodeId, NodeUse]] = {}
         """Maps the id of each replaced node to the node that takes over its replicas."""
@@ -167,7 +172,8 @@ class Candidates:
         self._sort(use.zone)
 
     def best(self, zone: str, taken: Sequence[NodeId]) -> NodeUse | None:
-        """The emptiest node of a zone that is not ``taken``."""
+        """Returns the node with the fewest replicas among the nodes in ``zone`` that can receive one now,
+        leaving out the nodes in ``taken``. Returns None if there is no such node."""
         for use in self.by_zone.get(zone, ()):
             if use.id not in taken:
                 return use
@@ -212,8 +218,9 @@ class Candidates:
     def _safest_zones(
         self, staying: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], taken: Sequence[NodeId]
     ) -> list[str]:
-        """Returns the zones in which one more voter gives the group the best fault tolerance, among the zones
-        with a node that is not ``taken``."""
+        """Returns the zones in which a new voter, added to the replicas ``staying``, gives a group the best
+        fault tolerance. The nodes in ``taken`` cannot get that voter, so a zone without another node is left
+        out."""
         if len(self._up) == 1:
             return list(self._up)
         outcomes: dict[str, Survival] = {}

@@ -67,8 +67,9 @@ def plan_members(state: ClusterState, seen: Observations, limits: Limits) -> lis
 
 
 def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
-    """Replaces nodes that have been away for long by spares, goes on with removals that were cancelled too
-    late, and forgets nodes that are leaving or lost and have no replicas left."""
+    """Returns the balancer's steps that change the cluster's list of nodes. They replace a node that has been
+    down for long by a spare, and delete a leaving or lost node once it has no replicas. They also remove a
+    node whose removal was cancelled only after it had left group 0, since it cannot serve again."""
     steps: list[Step] = []
     nodes = state.shard_map.nodes
     replaced = {member.takes_over for member in state.members.values()}
@@ -126,9 +127,9 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
 def _groups_needing(
     state: ClusterState, seen: Observations, nodes: set[NodeId], *, counts_lost: bool = True
 ) -> list[int]:
-    """Returns the groups that have a voter on one of ``nodes``, and no connected majority. A replacement
-    could not get their data, so the nodes must return. ``counts_lost``: whether a node that is marked as lost
-    but connected counts toward a majority."""
+    """Returns the groups that have a voter on one of ``nodes``, and no connected majority. Such a group
+    cannot copy its data to a new node, so ``nodes`` must not be replaced. ``counts_lost`` says whether a node
+    that the cluster has given up as lost, but that is connected again, counts toward a majority."""
     connected = {
         node
         for node, member in state.members.items()
@@ -160,7 +161,8 @@ def _activate(state: ClusterState, spare: Member, lost: Member, steps: list[Step
 
 
 def place_new_group(state: ClusterState, seen: Observations, count: int) -> list[list[NodeId]]:
-    """The nodes for each of ``count`` new groups, the preferred leader first. Empty if no node is up."""
+    """Chooses the nodes for the replicas of ``count`` new groups. Returns a list of nodes for each group,
+    with the preferred leader first. These lists are empty if no node is up."""
     return _Planner(state, seen, Limits(incoming=1 << 30)).place_new(count)
 
 
@@ -177,7 +179,8 @@ def spare_after_s(state: ClusterState) -> float:
 
 
 class _Planner:
-    """One plan for the replicas of all groups."""
+    """Computes the balancer's next changes of replicas and preferred leaders, from one version of the
+    cluster's state. Each instance is used once."""
 
     __slots__ = (
         "_active",
@@ -267,8 +270,9 @@ class _Planner:
                 self._settled.append(group)
 
     def _count_second_newest(self, group: GroupId, placed: Placed, newest: PlacedReplica) -> None:
-        """Handles a group that may be adding two replicas at once: counts its second newest replica as
-        incoming, and marks the group as stuck if that replica's node is unavailable."""
+        """Accounts for a group that may be adding two replicas at once, of which the caller has handled
+        ``newest``. Counts the other new replica toward the number that its node is receiving. If that node is
+        unavailable, notes that the group's membership change cannot finish."""
         others = [replica for replica in placed if replica.role == ReplicaRole.VOTER and replica != newest]
         if len(others) > _VOTERS_BEFORE_PAIR_MIN and self._state.level >= LEVEL_OF_COPIES:
             second = max(others)
@@ -278,8 +282,8 @@ class _Planner:
                 self._stuck.append((group, second))
 
     def _sharing_a_host(self, placed: Sequence[PlacedReplica]) -> list[PlacedReplica]:
-        """Returns the surplus voters on hosts that have several: all voters on active nodes, except one for
-        each host. An older release may have placed them."""
+        """Returns the voters to remove from the placement ``placed`` so that no host has more than one. Only
+        voters on active nodes count. An older release may have put several on one host."""
         uses = self._nodes
         shared = [
             replica
@@ -306,14 +310,16 @@ class _Planner:
         return self._seen.away_s.get(node, 0) >= STUCK_AFTER_S or self._nodes[node].state != NodeState.ACTIVE
 
     def _find_central(self) -> NodeUse | None:
-        """The node that should lead all groups, if the cluster was bootstrapped so."""
+        """Returns the node that should lead all groups, if the cluster is configured to keep all leaders on
+        one node. Otherwise returns None."""
         if self._state.settings.get(Setting.LEADERS) != Setting.TOGETHER:
             return None
         active = [use for use in self._nodes.values() if use.takes_replicas]
         return max(self._in_leader_zone(active), key=_leaderships, default=None)
 
     def _in_leader_zone(self, uses: list[NodeUse]) -> list[NodeUse]:
-        """The nodes in the zone that is preferred for leaders; all if there are none."""
+        """Returns the nodes of ``uses`` that are in the zone which the administrator prefers for leaders. If
+        no node is, it returns all of ``uses``."""
         zone = self._state.settings.get(Setting.LEADER_ZONE)
         return [use for use in uses if use.zone == zone] or uses
 
@@ -466,8 +472,10 @@ class _Planner:
     def _roles_for_zones(
         self, placed: Placed, learners: list[PlacedReplica], wanted: int
     ) -> dict[ReplicaId, int]:
-        """Returns the role changes that bring group 0 to ``wanted`` voters in one step. Returns none unless
-        the group survives the loss of a zone with these changes, but not without them."""
+        """Returns new roles (voter or learner) for replicas of group 0 that let the group survive the loss of
+        a zone. It demotes voters until ``wanted`` are left or, if there are too few, promotes one of
+        ``learners``. The result is empty if the placement ``placed`` already survives that loss, if a voter
+        is down, or if no such change helps."""
         voters = [replica for replica in placed if replica.role == ReplicaRole.VOTER]
         if self._survival(voters).zones or any(self._is_down(replica) for replica in voters):
             return {}
@@ -484,16 +492,17 @@ class _Planner:
         return roles if self._survival(voters).zones else {}
 
     def _must_return(self, lost: NodeId) -> bool:
-        """Whether the node ``lost`` votes in a data group that has no majority without lost nodes. The node
-        then stays a learner of group 0: if it returns, it needs the current placements to hand its replicas
-        over."""
+        """Whether a data group still needs the node ``lost``, which the cluster has given up: the node votes
+        there, and the group has no majority without such nodes. The node then stays a learner of group 0,
+        because if it returns, it needs the current placements to hand its replicas over."""
         groups = _groups_needing(self._state, self._seen, {lost}, counts_lost=False)
         return any(group != SYSTEM_GROUP for group in groups)
 
     def _learner_to_promote(
         self, learners: list[PlacedReplica], zones: dict[str, int]
     ) -> PlacedReplica | None:
-        """The learner in the zone with the fewest voters."""
+        """Returns the learner of group 0 whose zone has the fewest voters, or None if ``learners`` is empty.
+        ``zones`` has the number of voters in each zone."""
         chosen: PlacedReplica | None = None
         fewest = 0
         for replica in learners:
@@ -505,8 +514,9 @@ class _Planner:
     def _voter_to_demote(
         self, voters: list[PlacedReplica], zones: dict[str, int], zone: str
     ) -> PlacedReplica | None:
-        """Returns a voter to demote in favour of ``zone``: the last voter in the zone with the most voters.
-        None unless that zone has at least two voters more than ``zone``."""
+        """Returns the voter of group 0 that should become a learner, so that a node in ``zone`` can vote
+        instead. ``zones`` has the number of voters in each zone. It picks the last of ``voters`` in the zone
+        with the most voters, or None unless that zone has at least two more than ``zone``."""
         chosen: PlacedReplica | None = None
         most = zones.get(zone, 0) + 2
         for replica in voters:
@@ -559,14 +569,16 @@ class _Planner:
         ), replica.replica
 
     def _target(self, placed: Placed, old: PlacedReplica | None) -> NodeUse | None:
-        """The node for a new replica of a group."""
+        """Returns the best node for a new replica of the group with the placement ``placed``, or None if no
+        node can receive one now. ``old`` is the replica that is to be replaced, if any."""
         return self._candidates.best_for(
             placed, self._nodes, None if old is None else old.node, self._central
         )
 
     def _grow(self, group: GroupId, placed: Placed, first: NodeUse) -> None:
-        """Adds a replica on the node ``first``. If that alone would lower the group's fault tolerance, it
-        adds a second replica in the same step."""
+        """Plans a further replica of the group, on the node ``first``. If that alone would lower the group's
+        fault tolerance, it plans a second new replica in the same step. For example, in three zones, three or
+        five voters survive the loss of a zone, but four do not."""
         grown = (*placed, PlacedReplica(_NEW, first.id))
         may_pair = len(grown) < min(self._wanted, self._active) and self._state.level >= LEVEL_OF_COPIES
         if not may_pair or self._survival(grown) >= self._survival(placed):
@@ -595,7 +607,9 @@ class _Planner:
         return voters[merits.index(max(merits))]
 
     def _remove(self, group: GroupId, placed: Placed, old: PlacedReplica, why: str) -> None:
-        """Removes ``old``, and a second replica if that is surplus, and the group is safer without it."""
+        """Plans to remove the replica ``old`` from the group. A second replica goes in the same step if the
+        group would still have too many, and tolerates more failures without it. ``why`` is a phrase for the
+        log message, such as "can do without"."""
         changed, uses = self._without(placed, old), [self._nodes[old.node]]
         rest = changed[:-1]
         if len(rest) > self._wanted:
@@ -609,7 +623,8 @@ class _Planner:
                 self._left(use)
 
     def _replace(self, group: GroupId, placed: Placed, old: PlacedReplica | None, use: NodeUse) -> bool:
-        """Plans a new replica on a node, instead of ``old`` if that is given."""
+        """Plans a new replica of the group on the node ``use``. It replaces the replica ``old``, if that is
+        given. Returns False, and plans nothing, if the change could cost the group its quorum."""
         new = PlacedReplica(_NEW, use.id)
         if old is None:
             changed: Placed = (*placed, new)
@@ -656,8 +671,8 @@ class _Planner:
         self._candidates.changed(use)
 
     def _without(self, placed: Placed, old: PlacedReplica) -> Placed:
-        """The placement with ``old`` leaving. If it was the preferred leader, the node with the fewest
-        leaderships becomes the preferred leader."""
+        """Returns the placement ``placed`` with the replica ``old`` marked for removal. If ``old`` was the
+        preferred leader, the remaining replica whose node leads the fewest groups gets that role."""
         rest = [replica for replica in placed if replica.replica != old.replica]
         if placed[0].replica == old.replica and rest:
             heir = rest[0]
@@ -671,7 +686,8 @@ class _Planner:
         return (*rest, old._replace(role=ReplicaRole.LEAVING))
 
     def _even_out_replicas(self) -> None:
-        """Moves replicas to other zones, if that spreads a group better, and from full to empty nodes."""
+        """Plans moves of replicas that spread a group over more zones, or that go from nodes with many
+        replicas to nodes with few."""
         for group in self._settled:
             if self._is_full or not self._candidates.by_zone:
                 return
@@ -734,7 +750,8 @@ class _Planner:
     # --- New groups ---------------------------------------------------------------------------------
 
     def place_new(self, count: int) -> list[list[NodeId]]:
-        """Chooses the nodes of new groups."""
+        """Chooses the nodes for the replicas of ``count`` new groups. Returns a list of nodes for each group,
+        with the preferred leader first."""
         placements: list[list[NodeId]] = []
         for _ in range(count):
             placed: Placed = ()
@@ -756,9 +773,12 @@ class _Planner:
 
 
 def _better_zones(zones: tuple[str, ...], others: list[str]) -> list[list[tuple[str, int]]]:
-    """``zones`` lists the zone of each replica of a group. Returns, for each replica, the (zone, gain) pairs
-    of the moves that do not worsen the group's spread: within its own zone, or to one of ``others``. A gain
-    above 0 means a better spread."""
+    """Finds the zones to which each replica of a group could move without making the group's spread over
+    zones less even. ``zones`` has each replica's current zone, and ``others`` the possible destinations.
+
+    Returns a list of (zone, gain) for each replica, which includes its own zone. The gain is 0 if the spread
+    stays as even as it is, and higher the more it improves.
+    """
     moves: list[list[tuple[str, int]]] = []
     for zone in zones:
         gains = [(other, zones.count(zone) - zones.count(other) - 1) for other in others if other != zone]
@@ -773,9 +793,12 @@ def system_voters(nodes: int) -> int:
 
 
 def system_voters_wanted(state: ClusterState, uses: dict[NodeId, NodeUse], lost: int = 0) -> int:
-    """Returns how many hosts should vote in group 0. ``lost`` is the number of lost hosts that still count.
-    It chooses three voters over five if only three would survive the loss of a zone, and the data groups
-    would not survive the loss of two hosts anyway."""
+    """Returns how many hosts should vote in group 0. ``lost`` is the number of hosts that were given up but
+    not replaced yet, which still count toward the cluster's size.
+
+    A large cluster normally has five voters. It has three if three would survive the loss of a zone and five
+    would not, provided that the data groups are too small to survive the loss of two hosts anyway.
+    """
     hosts = zone_by_host(uses)
     with_absent = {use.host for use in uses.values() if use.state == NodeState.ACTIVE}
     fewest = min(len(with_absent) + lost, 3)

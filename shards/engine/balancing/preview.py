@@ -48,14 +48,15 @@ def whole_plan(state: ClusterState, seen: Observations, steps_max: int) -> list[
 
 
 def _is_setting(step: Step) -> bool:
-    """Whether the step is mere bookkeeping, which a preview omits: it clears the setting of a finished
-    request."""
+    """Whether a preview of the balancer's plan omits this step as mere bookkeeping. Such a step only clears
+    the cluster setting that had requested some now finished work, such as evening out the slots."""
     record = decode_record(step.record)
     return isinstance(record, Internal) and record.op == SystemOp.SETTING and record.args[0] != Setting.ABSENT
 
 
 def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
-    """The state after these steps, with replicas and slots where they should be."""
+    """Returns the cluster's state as it would be once the balancer's ``steps``, and all slot moves in
+    progress, have completed. The real cluster is not changed."""
     members, placements = dict(state.members), dict(state.placements)
     nodes, settings = dict(state.shard_map.nodes), dict(state.settings)
     owners = list(state.shard_map.owners)

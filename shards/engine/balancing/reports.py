@@ -27,7 +27,8 @@ revision has jumped because slots have arrived."""
 
 
 class Reporter:
-    """Describes the groups that this node leads."""
+    """Builds this node's reports to the balancer: the voters and the load of each group that the node
+    leads."""
 
     __slots__ = ("_cluster", "_groups", "_reads", "_revisions", "_since_ms")
 
@@ -40,8 +41,9 @@ class Reporter:
         """When the revisions and the counts of reads were noted."""
 
     def reports(self, now_ms: int, unfinished: Iterable[GroupId]) -> Iterator[bytes]:
-        """Yields the payloads of this node's REPORT sections. Loads are averaged over the time since the last
-        call."""
+        """Yields this node's encoded reports to the balancer. For each group that the node leads, they have a
+        checksum of the voters, and the calls per second since this method last ran. The groups in
+        ``unfinished`` are changing their membership, and get the checksum 0."""
         cluster = self._cluster.state
         if cluster is None:
             return

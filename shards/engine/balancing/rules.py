@@ -30,7 +30,9 @@ class Rules:
         """The zone of each host that takes replicas."""
 
     def broken(self, group: GroupId, voters: Iterable[NodeId]) -> str:
-        """The first rule that a group with these voters breaks; empty if it keeps all."""
+        """Returns the name of the first placement rule that a group breaks if its voters are on these nodes,
+        or an empty string. The rules are ``hosts`` (no two voters on one host), ``copies`` (enough voters)
+        and ``zones`` (an even spread over zones)."""
         known = [self._nodes[node] for node in voters if node in self._nodes]
         uses = [use for use in known if use.state != NodeState.LOST]
         hosts = {use.host for use in uses}
@@ -59,9 +61,9 @@ class Rules:
         return sorted(zones - {""})
 
     def replicas_left(self, reported: Mapping[GroupId, int]) -> int:
-        """Returns how many replicas the data groups lack or have too many, plus one for each membership
-        change in progress. ``reported`` has the checksum of each group's actual voters; see
-        ``Observations.voters``."""
+        """Returns how many replicas must still be added to or removed from the data groups, plus one for each
+        membership change in progress. ``reported`` has, for each group, the sum of its voters' replica ids as
+        its leader reported it. A sum that differs from the placement shows a change in progress."""
         left = 0
         for group, placed in self._placements.items():
             if group != SYSTEM_GROUP:

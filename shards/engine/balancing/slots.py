@@ -19,7 +19,8 @@ EVEN: Final = "even"
 
 
 def emptied_groups(state: ClusterState) -> dict[GroupId, GroupId]:
-    """The groups that are to be removed, with the group that gets their slots; 0: all others share them."""
+    """Maps each group that is to be removed to the group that gets its slots. The value 0 means that all
+    remaining groups share the slots."""
     targets: dict[GroupId, GroupId] = {}
     for name, value in state.settings.items():
         if name.startswith(Setting.EMPTY):
@@ -35,8 +36,8 @@ def missing_groups(state: ClusterState) -> int:
 
 
 class SlotPlanner:
-    """Plans slot moves, deletes emptied groups, and clears each request's setting once the request is
-    complete."""
+    """Plans the slot moves that even out the groups or empty a group, and deletes emptied groups. A setting
+    in group 0 requests such work, and the planner clears the setting when the work is done."""
 
     __slots__ = ("_owners", "_request", "_wanted")
 
@@ -49,9 +50,12 @@ class SlotPlanner:
         """The owner of each slot at the last plan, as if all moves had ended."""
 
     def following(self, state: ClusterState) -> list[Step]:
-        """Returns the next steps, with at most one new move. Group 0 accepts that move only if no other move
-        has begun since ``state``. With two moves, group 0 could refuse the first and still accept the second,
-        whose plan depends on the first."""
+        """Returns the balancer's next steps for slots, like :meth:`plan`, but starts at most one slot move.
+
+        Group 0 accepts that move only if no other move has begun since ``state``, which guards against a
+        stale plan. With two moves, group 0 could refuse the first and still accept the second, whose plan
+        depends on the first.
+        """
         limits = Limits()
         return self.plan(state, limits._replace(moves=min(limits.moves, len(state.moves) + 1)))
 
@@ -88,15 +92,21 @@ class SlotPlanner:
 
 
 def _is_on_course(before: list[int], owners: list[int], wanted: list[int]) -> bool:
-    """Whether slots have moved only to the groups that should own them. Otherwise another leader of group 0
-    or an administrator has moved some, and they would have to move again."""
+    """Whether every slot that has moved since the last plan went to the group that the plan intended. If not,
+    another leader of group 0 or an administrator has moved slots, and keeping the old plan would move them
+    again.
+
+    Each list has a group for each slot: its owner at the last plan (``before``), now (``owners``), and as
+    intended (``wanted``).
+    """
     return owners == before or all(
         owner in (previous, target) for owner, previous, target in zip(owners, before, wanted, strict=True)
     )
 
 
 def slots_left(state: ClusterState) -> int:
-    """Returns how many slots must still move to complete the current moves and requests."""
+    """Returns how many slots must still move, in order to finish the moves in progress and any requested
+    rebalancing or removal of groups."""
     moving = sum(len(move.slots) for move in state.moves.values())
     emptied, evens = emptied_groups(state), state.settings.get(Setting.SLOTS) == EVEN
     if not emptied and not evens:
@@ -109,7 +119,9 @@ def slots_left(state: ClusterState) -> int:
 def _wanted(
     state: ClusterState, owners: list[int], emptied: Mapping[GroupId, GroupId], *, evens: bool
 ) -> list[int]:
-    """The group that should own each slot."""
+    """Returns, for each slot, the group that should own it. ``owners`` has the current owners. ``emptied``
+    maps each group that is being removed to the group that gets its slots, or to 0 if all share them.
+    ``evens`` says whether an even spread of all slots was requested."""
     staying = [group for group in state.placements if group != SYSTEM_GROUP and group not in emptied]
     if not staying:
         return owners
@@ -129,8 +141,12 @@ def _wanted(
 
 
 def _in_few_moves(owners: list[int], wanted: Sequence[int]) -> list[int]:
-    """Returns a new owner for each slot. Each group gets as many slots as in ``wanted``, but each source
-    deals its slots out to only a few targets. So a move has hundreds of slots, not tens."""
+    """Rearranges a planned assignment of slots so that it takes fewer moves. ``owners`` has each slot's
+    current group, ``wanted`` its planned group, and the result its new planned group.
+
+    Each group ends up with as many slots as in ``wanted``, but gives its slots to only a few other groups. So
+    a move has hundreds of slots, not tens.
+    """
     giving: dict[int, list[int]] = {}
     lacking: dict[int, int] = {}
     for slot, target in enumerate(wanted):
@@ -160,8 +176,9 @@ def _in_few_moves(owners: list[int], wanted: Sequence[int]) -> list[int]:
 def _moves(
     state: ClusterState, owners: list[int], wanted: list[int], sources: set[GroupId], limits: Limits
 ) -> list[Step]:
-    """Returns the steps that begin slot moves, the largest move first. A group is the source of at most one
-    move at a time; ``sources`` holds the groups that already are."""
+    """Returns the balancer's steps that start moving slots from their current groups (``owners``) to their
+    intended groups (``wanted``), the largest move first. Both lists are indexed by slot. A group gives slots
+    away in only one move at a time, and ``sources`` has the groups that are already doing so."""
     room = limits.moves - len(state.moves)
     if room <= 0 or owners == wanted:
         return []

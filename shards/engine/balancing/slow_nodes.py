@@ -29,7 +29,8 @@ WAITING_MIN: Final = 400
 HOLD_S: Final = 600
 DOUBLINGS_MAX: Final = 4
 FORGET_S: Final = 86_400
-"""After this time without a drain, the next one lasts for ``HOLD_S`` again."""
+"""If no host was drained for this long, the next drain lasts only ``HOLD_S`` again, rather than a multiple of
+it."""
 _REPORT_VALID_MS: Final = 3 * PERIOD_MS
 
 
@@ -60,8 +61,9 @@ class SlowNodes:
         self._mark, self.causes, self.calm_s = None, {}, 0.0
 
     def note_undrain(self, now_ms: int, state: ClusterState) -> None:
-        """Detects nodes whose automatic drain has ended, so that their older measurements are ignored. Every
-        node calls this regularly, since the end of a drain may make it the leader of group 0."""
+        """Detects nodes that may lead again after the balancer had drained them (taken their leaderships
+        away) for being slow. Their latency measurements from before then are ignored. Every node calls this
+        regularly, since the end of a drain may make it the leader of group 0."""
         drained = on_same_hosts(state, [slow_mark(state).node])
         for node in self._drained:
             if node not in drained:
@@ -69,7 +71,9 @@ class SlowNodes:
         self._drained = drained
 
     def judge(self, now_ms: int, state: ClusterState, away: Container[NodeId]) -> None:
-        """Decides from the recent reports which nodes are slow. Updates :attr:`causes` and :attr:`calm_s`."""
+        """Decides from the recent latency reports which nodes are slow, ignoring the disconnected nodes in
+        ``away``. Stores an explanation for each slow node in :attr:`causes`. Also updates :attr:`calm_s`, the
+        timer that decides when a host that was slow may lead again."""
         nodes = _serving(state, away)
         hosts = {node: host_of_node(state.shard_map.nodes[node].name) for node in nodes}
         reports = {
@@ -90,7 +94,9 @@ class SlowNodes:
 
 
 def find_slow(hosts: Mapping[NodeId, str], reports: Mapping[NodeId, Sequence[Period]]) -> dict[NodeId, str]:
-    """The slow nodes, each with the cause. ``hosts`` has all nodes that should have reported."""
+    """Returns the nodes that wait far longer for their disk or a CPU than the nodes on other hosts, each with
+    an explanation for operators. ``hosts`` maps every node that should have reported to its host's name.
+    ``reports`` has each node's recent measurements."""
     medians = {node: _median(periods) for node, periods in reports.items()}
     causes: dict[NodeId, str] = {}
     for node, own in medians.items():
@@ -138,7 +144,8 @@ def _serving(state: ClusterState, away: Container[NodeId]) -> list[NodeId]:
 
 
 def plan_drain(state: ClusterState, seen: Observations) -> list[Step]:
-    """The step that drains a slow host or ends its drain, if one is due."""
+    """Returns a balancer step that drains a slow host (moves its leaderships away), or that lets a recovered
+    host lead again. The list is empty if neither is due."""
     mark, infos = slow_mark(state), state.shard_map.nodes
     if on_same_hosts(state, [mark.node]):
         hold_s = HOLD_S << min(mark.times - 1, DOUBLINGS_MAX)

@@ -30,7 +30,8 @@ class Survival(NamedTuple):
 
 
 def survival(voters: Sequence[Location]) -> Survival:
-    """The failures that a group with these voters survives."""
+    """Returns how many more nodes, hosts or zones may fail, in the worst case, while a group with these
+    voters keeps its majority."""
     up = [voter for voter in voters if voter.is_up]
     margin = len(up) - (len(voters) // 2 + 1)
     hosts, zones = [voter.host for voter in up], [voter.zone for voter in up]
@@ -45,7 +46,8 @@ def critical_zones(voters: Sequence[Location]) -> set[str]:
 
 
 def best_survival(zone_by_host: Mapping[str, str], copies: int) -> Survival:
-    """The failures that a group survives once the planner has spread its copies over these hosts."""
+    """Returns how many failures of nodes, hosts and zones a group with ``copies`` voters survives, if the
+    voters are on different hosts of ``zone_by_host`` and spread evenly over the zones."""
     taken: dict[str, int] = {}
     ranked: list[tuple[int, str, str]] = []
     for host, zone in zone_by_host.items():

@@ -27,8 +27,12 @@ def judge_copies(
     progress: ReplicaProgress,
     now_s: float,
 ) -> Copies:
-    """The problems of all replicas. ``names`` and ``answers`` are by node, and ``replicas`` has the nodes of
-    each group."""
+    """Finds the groups whose replicas are missing, behind, badly placed or without a leader.
+
+    ``names`` and ``answers`` map node ids to the nodes' names and to their reports about themselves.
+    ``replicas`` maps each group to its nodes. ``cluster`` is None if the leader of group 0 did not answer.
+    ``progress`` knows from earlier polls which replicas are not catching up.
+    """
     replicas = _without_absent_learners(replicas, cluster)
     statuses = {node: answer["status"] for node, answer in answers.items()}
     leaderless = [group for group, is_led in led_groups(statuses, connected, replicas).items() if not is_led]
@@ -72,8 +76,9 @@ def judge_copies(
 def _without_absent_learners(
     replicas: Mapping[int, Sequence[int]], cluster: Cluster | None
 ) -> Mapping[int, Sequence[int]]:
-    """Returns ``replicas`` without the absent nodes that are learners of group 0. Such a node stays a learner
-    so that it can return, but no majority depends on it."""
+    """Returns ``replicas``, which maps each group to its nodes, without the learners of group 0 that are
+    marked absent after a long downtime. Such a node stays a learner so that it can return, but no majority
+    depends on it."""
     if cluster is None or SYSTEM_GROUP not in replicas:
         return replicas
     absent = cluster.get("absent", ())
@@ -85,8 +90,8 @@ def led_groups(
     statuses: Statuses, connected: Container[int], replicas: Mapping[int, Sequence[int]]
 ) -> dict[int, bool]:
     """Returns whether each group has a leader. The leader may be too busy to answer, so its followers'
-    reports count too. A group that appears in no status counts as leaderless only if all its nodes are
-    down."""
+    reports count too. A group that appears in no status counts as leaderless only if all its nodes are down.
+    ``replicas`` maps each group to its nodes, and ``connected`` has the nodes that are up."""
     has_live_node = {group: any(node in connected for node in nodes) for group, nodes in replicas.items()}
     seen: dict[int, bool] = {}
     for status in statuses.values():
@@ -106,8 +111,9 @@ def links_of(statuses: Statuses) -> dict[tuple[int, int], bool]:
 
 
 def _cut(replicas: Mapping[int, Sequence[int]], links: Mapping[tuple[int, int], bool]) -> list[int]:
-    """The groups with two replicas that are not connected. Every link counts, not only the leader's, since
-    the others need each other once the leader stops."""
+    """Returns the groups in which two replicas cannot reach each other. ``replicas`` maps each group to its
+    nodes, and ``links`` says for each pair of nodes whether they are connected. Links between followers count
+    too, since the followers need each other once the leader stops."""
     broken = [pair for pair, is_up in links.items() if not is_up]
     return [
         group
@@ -117,8 +123,9 @@ def _cut(replicas: Mapping[int, Sequence[int]], links: Mapping[tuple[int, int], 
 
 
 def _lacking(statuses: Statuses, replicas: Mapping[int, Sequence[int]]) -> list[tuple[int, int]]:
-    """The node and the group of each replica that is missing or behind. A replica is also behind if it lacks
-    entries that another one has cut from its log: they may be few, but large."""
+    """Returns (node, group) for each replica that is missing or far behind. ``replicas`` maps each group to
+    its nodes. A replica also counts as far behind if it lacks entries that another replica has already
+    deleted from its log: these entries may be few, but large."""
     applied = {
         (node, replica["group"]): replica["applied"]
         for node, status in statuses.items()
@@ -154,7 +161,13 @@ def _at_risk(
     replicas: Mapping[int, Sequence[int]],
     misplaced: Mapping[str, Sequence[int]],
 ) -> list[int]:
-    """The groups that cannot lose a host although their replicas are up to date."""
+    """Returns the groups that might not survive the loss of a host even if their replicas are up to date.
+    Such a group has too few voters, two voters on one host, a membership change in progress, or a node that
+    accepts no data.
+
+    ``answers`` has each node's report, ``replicas`` each group's nodes, and ``misplaced`` the groups that
+    break each placement rule.
+    """
     unfit = {node for node, answer in answers.items() if is_unfit(answer)}
     return [
         *misplaced.get(Rule.HOSTS, ()),

@@ -9,13 +9,15 @@ from quorate.shards.replica.system.hosts import host_of_node
 
 
 def judged_slow(cluster: Cluster | None) -> set[str]:
-    """Returns the names of the nodes that are slow, or were drained because they were slow."""
+    """Returns the names of the nodes that the balancer finds slow now, or that it still keeps from leading
+    because they were slow."""
     nodes = [] if cluster is None else cluster["nodes"]
     return {node["name"] for node in nodes if node.get("slow") or node.get("drained") == SLOW}
 
 
 def about_drains(cluster: Cluster) -> list[Reason]:
-    """Returns one finding for each host that is slow or drained."""
+    """Returns one health finding for each host that is slow, or that is drained (kept from leading
+    groups)."""
     reasons: dict[str, Reason] = {}
     for node in cluster["nodes"]:
         host, drained = host_of_node(node["name"]), node.get("drained")

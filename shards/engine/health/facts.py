@@ -27,7 +27,8 @@ class Rule:
 
 
 class NodeRow(NodeLoad):
-    """Everything known about a node: its row of the dashboard. ``NodeCondition`` explains most keys."""
+    """The facts about one node that the health check uses and the dashboard shows. Most keys come from the
+    node's own report, and are documented at ``NodeCondition``."""
 
     state: str
     ready: bool
@@ -52,7 +53,8 @@ class NodeRow(NodeLoad):
 
 
 class Settings(TypedDict, total=False):
-    """Settings of the cluster that may need attention."""
+    """Facts from the cluster's settings that may lead to a health finding: the last backup's result, the
+    quotas that namespaces have reached, and an unfinished upgrade."""
 
     backup: Backup | None
     full: dict[str, list[str]]
@@ -61,7 +63,7 @@ class Settings(TypedDict, total=False):
 
 
 class Copies(NamedTuple):
-    """Problems of the groups' replicas."""
+    """The health check's summary of which groups have missing, lagging or badly placed replicas."""
 
     misplaced: Mapping[str, Sequence[int]] = MappingProxyType({})
     """By :class:`Rule`: the groups whose voters break it."""

@@ -39,8 +39,9 @@ def about_groups(groups: Sequence[GroupLoad], leaderless: Sequence[int]) -> list
 
 
 def about_behind(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
-    """Warns about each node whose replicas are not catching up, unless a problem that the node reports, or a
-    cut link, already explains that."""
+    """Returns a warning for each node whose replicas are not catching up. ``behind`` maps nodes' names to the
+    affected groups. A node is skipped if the cause is already known: it reports a problem itself, or another
+    node cannot reach it."""
     return [
         Reason(
             "warning",

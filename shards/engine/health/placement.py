@@ -116,8 +116,9 @@ def about_room(cluster: Cluster) -> list[Reason]:
 
 
 def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
-    """Reports lost or leaving nodes whose replicas no other node can take, and the resulting lack of
-    copies."""
+    """Returns health findings about nodes that were given up as lost or are being removed, and whose replicas
+    no other node can take. Also reports if groups have too few replicas as a result. ``leaderless`` lists the
+    groups without a leader, which cannot replace any replica."""
     if leaderless:  # Groups without a majority cannot replace replicas.
         return [
             Reason(

@@ -45,14 +45,14 @@ class ReplicaProgress:
 
     @property
     def unproven(self) -> list[int]:
-        """The groups with a replica that has not yet applied all entries that were committed at the first
-        poll."""
+        """The groups that are not yet known to be caught up: one of their replicas has not applied all
+        entries that were committed when this object first got the nodes' statuses."""
         return sorted({group for _, group in self.unproven_replicas})
 
     @property
     def unproven_replicas(self) -> list[tuple[int, int]]:
-        """The (node, group) of each replica that has not yet applied all entries that were committed at the
-        first poll."""
+        """The (node, group) of each replica that has not yet applied all entries that were committed when
+        this object first got the nodes' statuses."""
         return [replica for replica, debt in self._debts.items() if debt.since_s == self._first_s]
 
     def stuck(self, now_s: float, election_s: float | None) -> dict[int, list[int]]:

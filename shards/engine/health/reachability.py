@@ -20,7 +20,8 @@ _FIX_TLS: Final = "Correct the certificates or the TLS settings"
 
 
 def _is_reached(node: NodeRow, own: str) -> bool:
-    """Whether other nodes are connected to a node that ``own`` cannot reach."""
+    """Whether ``node`` is unreachable from the node named ``own``, although some other node is connected to
+    it. It is then running, and only a network link is broken."""
     return own in node["missed_by"] and bool(node["reached_by"])
 
 

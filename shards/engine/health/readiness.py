@@ -31,7 +31,8 @@ def is_ready(checks: Sequence[Check]) -> bool:
 
 
 def is_unfit(answer: NodeObservation) -> bool:
-    """Whether a node says that it takes no new data, so that it neither leads nor counts for a majority."""
+    """Whether a node's report says that its disk is full or hangs, or that it is stopping. Such a node
+    accepts no new data, so it neither leads nor counts toward a majority."""
     return any(name in ("disk", "sync", "stopping") for name, _ in answer.get("problems", ()))
 
 

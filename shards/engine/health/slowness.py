@@ -52,9 +52,12 @@ def longest_part(call: Mapping[str, Any]) -> str:
 
 
 def about_slow(slow: Iterable[Mapping[str, Any]], election_s: float, *, is_on_database: bool) -> list[Reason]:
-    """Warns about nodes that have served many slow calls. It ignores operations that are expensive in
-    themselves. It also ignores network waits below half the election timeout, since the operator has chosen
-    that timeout to fit the network's latency."""
+    """Returns a warning for each node that has served many of the slow calls in ``slow``.
+
+    It ignores calls that were slow because the operation itself is expensive. It also ignores network waits
+    below half the election timeout ``election_s``, since the operator has chosen that timeout to fit the
+    network's latency.
+    """
     parts = _SLOW_PARTS_ON_DATABASE if is_on_database else _SLOW_PARTS
     causes_by_node: dict[str, Counter[tuple[str, str]]] = {}
     seconds: dict[str, set[int]] = {}

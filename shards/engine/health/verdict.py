@@ -46,9 +46,12 @@ def reasons(
     database: Database | None = None,
     copies: Copies | None = None,
 ) -> list[Reason]:
-    """All reasons, the worst first. ``own`` names the node that answers. ``cluster`` is None if the leader of
-    group 0 does not answer. ``circles`` counts suspected deadlocks, and ``slow`` has the slow calls of the
-    last minute."""
+    """Returns all findings about the cluster's health, the most severe first.
+
+    ``own`` is the name of the node that gathered the facts. ``cluster`` is None if the leader of group 0 does
+    not answer. ``circles`` counts suspected deadlocks, ``slow`` has the slow calls of the last minute, and
+    ``copies`` summarizes the replicas' problems.
+    """
     away = [node["name"] for node in nodes if not node["up"] and node["state"] != "lost"]
     findings = [] if database is None else [*about_database(database), *about_processes(database)]
     copies = copies or Copies()
@@ -87,8 +90,9 @@ def reasons(
 def _unexplained(
     own: str, nodes: Sequence[NodeRow], groups: Sequence[GroupLoad], copies: Copies
 ) -> list[Reason]:
-    """Returns fallback findings for when no warning explains why ``status`` fails: the answering node is not
-    ready, or replicas are incomplete."""
+    """Returns health findings for the case that ``quorate status`` fails although there is no warning. They
+    say that the node named ``own``, which answers the command, is not ready, or that replicas are still
+    catching up or moving."""
     if any(node["name"] == own and not node["ready"] for node in nodes):
         more = "It may be starting, or cut off from other nodes: ask another."
         return [Reason("warning", "The node that answers is not ready.", more, "nodes")]

@@ -25,8 +25,9 @@ def awaited(
     cluster: Cluster | None,
     copies: Copies,
 ) -> list[Reason]:
-    """Returns the findings that explain what the cluster is waiting for; empty if no cause is known.
-    ``findings`` is the result of ``verdict.reasons``."""
+    """Returns the health findings that explain why an operator's command, such as removing a node, has not
+    finished: faults, lagging replicas and moving slots. The list is empty if no cause is known. ``findings``
+    has all current findings, from ``verdict.reasons``."""
     faults = [finding for finding in findings if finding.delays]
     if faults:  # The faults cover nodes that are down, but a running node may be catching up as well.
         running = {node["name"] for node in nodes if node["up"]}
@@ -37,8 +38,8 @@ def awaited(
 
 
 def about_unfinished(nodes: Sequence[NodeRow], groups: Sequence[GroupLoad], copies: Copies) -> list[Reason]:
-    """Reports the nodes whose replicas are still catching up or moving. If none is known, it reports the
-    incomplete groups and their leaders instead."""
+    """Returns a health finding for each node whose replicas are still catching up or moving. If no such node
+    is known, one finding names the groups that might not survive the loss of a host, and their leaders."""
     lost = {node["name"] for node in nodes if node["state"] == "lost"}
     texts = [
         f"{name_groups(numbers)}: the replica on {name} "
@@ -52,7 +53,8 @@ def about_unfinished(nodes: Sequence[NodeRow], groups: Sequence[GroupLoad], copi
 
 
 def about_lost_voters(cluster: Cluster) -> list[Reason]:
-    """Warns about lost nodes whose data has moved, but whose vote in group 0 no other host can take."""
+    """Returns a warning for each lost node that still counts as a voter of group 0, although its other
+    replicas have moved. No host can take over that vote, because each remaining host already has one."""
     staying = [node for node in cluster["nodes"] if node["state"] == "active"]
     voting = {host_of_node(node["name"]) for node in staying if node.get("votes", False)}
     if any(host_of_node(node["name"]) not in voting for node in staying):
@@ -88,7 +90,8 @@ def _about_moves(cluster: Cluster | None, groups: Sequence[GroupLoad]) -> list[R
 
 
 def _led_by(groups: Sequence[GroupLoad], numbers: Sequence[int]) -> str:
-    """A clause that names the leaders of some groups; empty if none is known."""
+    """Returns a text such as ", led by n1 and n2" for the groups whose ids are in ``numbers``. It is empty if
+    ``groups`` shows no leader for them."""
     wanted = set(numbers)
     leaders = sorted({group["leader"] or "" for group in groups if group["group"] in wanted} - {""})
     return f", led by {join_names(leaders)}" if leaders else ""

@@ -108,8 +108,8 @@ class Deletions:
             self._send_request(NodePart.DELETIONS, self._next, shard_map.group(slot), record)
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Handles the answer to a partition's deletion. If it was not logged, it is sent again at the next
-        tick."""
+        """Handles a group's answer to the request to delete one partition of a primitive. A failed request is
+        sent again later. After the last partition, this logs that the primitive's deletion is complete."""
         request = self._waiting.pop(origin.request, None)
         deletion = None if request is None else self._deletions.get(request[0])
         if request is None or deletion is None:
@@ -139,7 +139,8 @@ class Deletions:
             self._groups.touch(driver)
 
     def tick(self, now_ms: int) -> None:
-        """Repeats refused deletions, and forgets those of groups that other nodes lead now."""
+        """Resends the failed requests to delete a partition. Gives up deleting a primitive if this node no
+        longer leads the group that has its catalog entry, since the new leader takes over."""
         if not self._deletions:
             return
         self._now_ms = now_ms

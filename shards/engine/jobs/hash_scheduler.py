@@ -19,7 +19,8 @@ class HashScheduler:
     the requesting node keeps getting results, however large the state is."""
 
     def __init__(self, bytes_a_second: int) -> None:
-        """``bytes_a_second`` limits background hashes. Hashes that a client waits for are not limited."""
+        """``bytes_a_second`` limits how fast replicas' states are hashed for background comparisons. Hashing
+        that a client waits for is not limited."""
         self._drivers: Final[dict[GroupId, GroupDriver]] = {}
         self._pace: Final = Pace(bytes_a_second)
 
@@ -28,7 +29,8 @@ class HashScheduler:
         self._drivers[driver.group] = driver
 
     def reopened(self, driver: GroupDriver) -> None:
-        """A snapshot has replaced the replica's state. The new driver finishes the old one's hashes."""
+        """Switches to a replica's new ``driver`` after a snapshot has replaced its state. The new driver
+        finishes the state hashes that the old driver had begun."""
         if driver.group in self._drivers:
             self._drivers[driver.group] = driver
 
@@ -51,8 +53,8 @@ class HashScheduler:
         return 0 if self._awaited() is not None else self._pace.wait_ms(now_ms)
 
     def advance(self, now_ms: int) -> tuple[GroupId, StateHash] | None:
-        """Hashes the next slice of state if it is due. Returns the group and its hash if that slice was the
-        last."""
+        """Hashes the next few rows of a replica's state, if the rate limit allows. Returns the group and its
+        state hash if that completes the hash, and otherwise None."""
         if not self._drivers:
             return None
         driver = self._awaited()

@@ -47,7 +47,8 @@ LEAVING_TRANSFERS: Final = 16
 
 
 class LeaderBalancer:
-    """Transfers the leaderships of one node."""
+    """Hands the groups that this node leads to other nodes: to each group's preferred leader, or to any
+    suitable voter if this node is stopping or should not lead."""
 
     def __init__(self, context: NodeContext, *, sends_snapshot_to: Callable[[NodeId], bool]) -> None:
         self._node: Final = context.node
@@ -76,8 +77,8 @@ class LeaderBalancer:
         """For each group of a drained node: the term, the transfers begun in it, and when the next is due."""
 
     def note_cut(self, now_ms: int, node: NodeId) -> None:
-        """Records that a peer cannot reach some other node. For ``_CUT_MS``, the peer gets no leaderships
-        back."""
+        """Records that the peer ``node`` cannot reach some other node. For ``_CUT_MS``, this node does not
+        return leaderships to the peer, even where it is the preferred leader."""
         self._cut_until_ms[node] = now_ms + _CUT_MS
 
     def leave(self) -> None:
@@ -102,7 +103,8 @@ class LeaderBalancer:
         return any(driver.leads and self._successors(driver) for driver in self._groups.all.values())
 
     def tick(self, now_ms: int) -> None:
-        """Transfers the leaderships that are due."""
+        """Hands some leaderships to other nodes if this node should not lead, for example because it is
+        stopping or its disk is full. Otherwise it periodically returns groups to their preferred leaders."""
         if self._leaving:
             self._transfer_all()
         elif now_ms >= self._next_ms:
@@ -138,7 +140,9 @@ class LeaderBalancer:
         return member is None or member.state not in (NodeState.LEAVING, NodeState.LOST)
 
     def _preferred(self, group: GroupId) -> NodeId | None:
-        """The node of the first voter in the group's placement that may lead and is not drained."""
+        """Returns the node that should lead the group: the first voter in its placement that is not being
+        removed, lost, or drained (marked as a node that should not lead). Returns None if there is no such
+        voter."""
         cluster = self._cluster.state
         for placed in () if cluster is None else cluster.placements.get(group, ()):
             if (
@@ -171,7 +175,8 @@ class LeaderBalancer:
                     self._elsewhere[group] = (term, self._pass)
 
     def _transfer_due(self, now_ms: int) -> None:
-        """Transfers some groups to their preferred nodes, if these are ready."""
+        """Hands a limited number of the groups that this node leads to their preferred leaders. The preferred
+        node must have been up for a while, and its replica must be nearly up to date."""
         left = max(1, len(self._groups.all) // GROUPS_DIVISOR)
         settled_ms = now_ms - self._settings.balance_up_ms
         self._find_elsewhere()
@@ -211,8 +216,9 @@ class LeaderBalancer:
                 left -= self._transfer(driver, staying)
 
     def _drain(self, now_ms: int) -> None:
-        """Hands groups over since this node is drained. Writes wait during a transfer, so a failed transfer
-        is repeated after a growing pause, and with the next node."""
+        """Transfers leaderships away because this node is drained, that is, marked as a node that should not
+        lead. A group's writes wait during a transfer, so a failed transfer is retried only after a growing
+        pause, and with another target node."""
         left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
         for group, driver in self._groups.all.items():
             if not left or not driver.leads or driver.replica.is_handing_over:
@@ -228,7 +234,9 @@ class LeaderBalancer:
                 left -= 1
 
     def _would_keep(self, now_ms: int, node: NodeId) -> bool:
-        """Whether a peer has no reason to hand its leaderships over."""
+        """Whether the peer ``node`` would keep a leadership that it is given, rather than pass it on. It
+        would not if it lacks disk space, has a broken network link, is leaving the cluster, or is drained
+        (marked not to lead)."""
         is_unfit = node in self._disk.of_peers or now_ms < self._cut_until_ms.get(node, 0)
         return not is_unfit and not self._reluctance(node)
 
@@ -246,7 +254,8 @@ class LeaderBalancer:
         self._transfers[group] = (now_ms, times + 1 if now_ms - at_ms < _UNSTABLE_MS else 1)
 
     def _transfer(self, driver: GroupDriver, nodes: list[NodeId]) -> bool:
-        """Hands a group over to the first of these nodes that is ready."""
+        """Starts transferring the group's leadership to the first of ``nodes`` whose replica is nearly up to
+        date. Returns whether a transfer has started."""
         for node in nodes:
             if driver.transfer(node):
                 self._groups.touch(driver)

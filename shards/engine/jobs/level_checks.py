@@ -39,15 +39,18 @@ class LevelChecks:
         self._unsent: list[GroupId] = []
 
     def take(self, driver: GroupDriver) -> None:
-        """Asks the leader of group 0 for its revision, on behalf of a replica that is unsure of the feature
-        level."""
+        """Starts confirming the cluster's feature level, for a replica whose next log entry needs a higher
+        level than this node knows of. It asks the leader of group 0 for its revision. Once the local replica
+        of group 0 has reached that revision, this node's knowledge of the level is current."""
         driver.applying.asks_level = False
         self._next += 1
         self._sent[self._next] = driver.group, driver.applying.last_taken
         self._send_request(NodePart.LEVELS, self._next, SYSTEM_GROUP, _QUERY)
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Records the revision that group 0 has answered with. A failed query is retried at the next tick."""
+        """Records the current revision of group 0, from its leader's answer. This node's replica of group 0
+        must reach that revision before the feature level counts as confirmed. A failed query is retried at
+        the next tick."""
         query = self._sent.pop(origin.request, None)
         if query is None:
             return

@@ -16,8 +16,8 @@ from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendReq
 
 
 class PartitionLookups:
-    """Looks up a primitive's catalog entry for a group that must open one of its partitions. The query goes
-    to the group that owns the primitive's name."""
+    """Fetches a primitive's type and configuration for a group that must open (create on first use) one of
+    the primitive's partitions. The query goes to the group that has the primitive's catalog entry."""
 
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._cluster: Final = context.cluster
@@ -30,7 +30,8 @@ class PartitionLookups:
         self._next = 0
 
     def take(self, driver: GroupDriver) -> None:
-        """Sends the catalog lookups that a group has queued in order to open partitions."""
+        """Sends the catalog queries that a group has queued. The group needs a primitive's type and
+        configuration before it can create one of its partitions on first use."""
         shard_map = self._cluster.shard_map
         lookups, driver.intake.openings.lookups = driver.intake.openings.lookups, []
         for lookup in lookups:
@@ -44,7 +45,8 @@ class PartitionLookups:
             self._send_request(NodePart.LOOKUPS, self._next, shard_map.group(slot), encode_query(query))
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Handles the answer to a lookup, or to the record that opens a partition."""
+        """Continues creating a partition on its first use. ``answer`` is either the catalog's answer with the
+        primitive's type and configuration, or the result of the log record that creates the partition."""
         if origin.connection == NodePart.OPENINGS:
             self._opened(GroupId(origin.request >> 16), origin.request & 0xFFFF, answer)
             return

@@ -21,7 +21,8 @@ _FINAL: Final = (Code.OK, Code.UNKNOWN_PRIMITIVE, Code.WRONG_SLOT)
 
 
 class Comparisons:
-    """Logs and reports the digests of users' state machines."""
+    """Detects users' state machines that behave differently on different replicas. A leader writes a digest
+    (hash) of a machine's results to the log, and a replica with another digest reports that to the leader."""
 
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._node: Final = context.node
@@ -68,14 +69,16 @@ class Comparisons:
         self._send_request(NodePart.COMPARISONS, self._next, group, record)
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Handles the answer to the report of a differing digest. A report that was not logged is retried at
-        the next tick."""
+        """Handles the leader's answer to this node's report that a user's state machine has another digest
+        (hash of its results) here. If the report did not reach the group's log, it is sent again at the next
+        tick."""
         report = self._sent.pop(origin.request, None)
         if report is not None and answer[0] not in _FINAL:
             self._unsent.append(report)
 
     def tick(self) -> None:
-        """Retries the reports of differing digests that were not logged."""
+        """Resends the reports that did not reach a group's log. Each says that a user's state machine has
+        another digest (hash of its results) on this node than on the leader."""
         unsent, self._unsent = self._unsent, []
         for group, record in unsent:
             self._send(group, record)

@@ -75,7 +75,8 @@ class MemberChanges:
         self._committed.pop(group, None)
 
     def tick(self, now_ms: int) -> None:
-        """Takes the next step in each unfinished group that this node leads."""
+        """Takes the next step of the membership change in each group that this node leads and whose
+        membership does not match its placement yet."""
         for group in self._unfinished:
             driver = self._groups.all[group]
             if not driver.leads:
@@ -84,8 +85,8 @@ class MemberChanges:
                 self._advance(now_ms, driver, self._placed(group))
 
     def _placed(self, group: GroupId) -> tuple[PlacedReplica, ...]:
-        """The group's placement; empty if it has none, or while the cluster's level does not allow
-        changes."""
+        """Returns the group's placement. It is empty if the group has none, or if the cluster's feature level
+        is too low for membership changes."""
         cluster = self._cluster.state
         if cluster is None or cluster.level < LEVEL_OF_CHANGES:
             return ()
@@ -109,8 +110,8 @@ class MemberChanges:
 
     def _caught_up(self, driver: GroupDriver) -> dict[ReplicaId, NodeId]:
         """Returns the connected replicas that have nearly caught up, with their nodes. A replica may lack
-        only a few entries, and none that was committed before this step began: even a few entries may be
-        large, or may be all of the group's data."""
+        only a few entries, and none that was committed before the current step of the membership change
+        began: even a few entries may be large, or may be all of the group's data."""
         replica, working_peers = driver.replica, self._working
         newer = replica.last_index - self._committed.setdefault(driver.group, replica.commit)
         lag = min(TRANSFER_LAG_ENTRIES, max(newer, 0))
@@ -137,7 +138,8 @@ class MemberChanges:
         return False
 
     def _report_departures(self, now_ms: int, group: GroupId, placed: tuple[PlacedReplica, ...]) -> None:
-        """Asks group 0 to forget the replicas that have left."""
+        """Asks group 0 to delete from the group's placement ``placed`` the replicas that were marked for
+        removal. Call it once they have left the group's membership."""
         if now_ms >= self._asked_ms.get(group, now_ms - PLACE_RETRY_MS) + PLACE_RETRY_MS:
             self._asked_ms[group] = now_ms
             remaining = [replica for replica in placed if replica.role != ReplicaRole.LEAVING]

@@ -14,13 +14,14 @@ from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
 
 
 def with_role(placed: Iterable[PlacedReplica], role: int) -> tuple[ReplicaId, ...]:
-    """The replicas that a placement gives this :class:`ReplicaRole`, in its order."""
+    """Returns the ids of the replicas that have ``role`` (voter, learner or leaving) in the placement
+    ``placed``, in the placement's order."""
     return tuple(replica.replica for replica in placed if replica.role == role)
 
 
 def is_as_placed(membership: Membership, placed: Sequence[PlacedReplica]) -> bool:
-    """Whether the group has the voters and learners that the placement wants, and no others. Replicas that
-    leave are gone then, though the placement may still list them."""
+    """Whether a group's actual ``membership`` has exactly the voters and learners that its placement
+    ``placed`` asks for. Replicas that the placement marks for removal must no longer be members."""
     if membership.outgoing:
         return False
     voters, learners = with_role(placed, ReplicaRole.VOTER), with_role(placed, ReplicaRole.LEARNER)
@@ -30,10 +31,12 @@ def is_as_placed(membership: Membership, placed: Sequence[PlacedReplica]) -> boo
 def next_membership(
     membership: Membership, placed: Sequence[PlacedReplica], caught_up: Container[ReplicaId]
 ) -> Membership | None:
-    """The membership to propose next, or None if there is nothing to do for now.
+    """Returns the next membership that a group's leader should propose in order to reach the placement
+    ``placed``, or None if there is nothing to do for now.
 
-    ``caught_up``: the replicas that are connected and lack few entries, the leader included. A new voter must
-    be among them, and a majority of the new voters, or the group could not commit anything after the change.
+    ``caught_up`` has the replicas that are connected and lack few entries, the leader included. The voters
+    change only once it includes every added voter, and a majority of the future voters. Otherwise the group
+    could not commit anything after the change.
     """
     if membership.outgoing:
         return None  # The leader leaves a joint membership by itself.

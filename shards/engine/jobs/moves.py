@@ -51,7 +51,8 @@ class Moves:
         return min([move.due_ms for move in self._running.values()]) if self._running else NEVER_MS
 
     def describe(self) -> list[dict[str, Any]]:
-        """Returns the progress of each move, in plain values."""
+        """Returns a dict for each slot move that this node runs, with its groups, its phase and the number of
+        rows left to copy."""
         return [move.describe() for move in self._running.values()]
 
     def changed(self, driver: GroupDriver) -> None:
@@ -71,7 +72,8 @@ class Moves:
         self._must_reconcile = True
 
     def state_changed(self) -> None:
-        """Notes that group 0's state has changed."""
+        """Makes the next round check which slot moves to start or end, because group 0's state has
+        changed."""
         self._must_reconcile = True
 
     def tick(self) -> None:

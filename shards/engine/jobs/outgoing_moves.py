@@ -80,7 +80,7 @@ _TERM_SHIFT: Final = 24
 """An attempt's number is ``term << _TERM_SHIFT | count``, where ``count`` numbers the attempts of one
 leader."""
 _ACTIVATION: Final = -1
-"""The pseudo chunk number that identifies the ACTIVATE request."""
+"""Stands in for a chunk's number in the ACTIVATE request, which makes the target group serve the slots."""
 
 
 class Phase:
@@ -125,7 +125,8 @@ class MoveSender:
         self._send_request: Final = send_request
         self._next = 0
         self._under_way: dict[int, tuple[int, int]] = {}
-        """Move and chunk of each request, by number."""
+        """For each unanswered request, by its number: the id of the slot move, and the serial number of the
+        chunk of rows."""
         self.free_ms = 0
         """The earliest time at which the rate limit allows the next chunk."""
         self.freeze_ms: Final[dict[GroupId, int]] = {}
@@ -133,21 +134,27 @@ class MoveSender:
         slots."""
 
     def send(self, move: int, chunk: int, group: GroupId, record: bytes) -> None:
-        """Sends a record of a move to a group's leader."""
+        """Sends a record of the slot move with the id ``move`` to a group's leader. ``chunk`` is the serial
+        number of the batch of rows that the record carries, or a placeholder if it has none. :meth:`answered`
+        returns both numbers when the answer arrives."""
         self._next += 1
         self._under_way[self._next] = move, chunk
         self._send_request(NodePart.MOVES, self._next, group, record)
 
     def answered(self, request: int) -> tuple[int, int] | None:
-        """Returns the move and the chunk that an answer is for, or None if they do not matter any more."""
+        """Stops tracking the answered request with the number ``request``. Returns the id of its slot move
+        and the serial number of its chunk of rows, as given to :meth:`send`. Returns None if the move no
+        longer waits for this answer."""
         return self._under_way.pop(request, None)
 
     def forget(self, move: int) -> None:
-        """Ignores the answers to what was sent for a move."""
+        """Forgets the unanswered requests of the slot move with the id ``move``, so that their answers are
+        ignored."""
         self._under_way = {number: sent for number, sent in self._under_way.items() if sent[0] != move}
 
     def spend(self, now_ms: int, size: int) -> None:
-        """Charges a chunk of ``size`` bytes to the rate limit."""
+        """Counts ``size`` bytes of copied rows toward the rate limit for slot moves, which delays the next
+        chunk of rows."""
         rate = self._settings.move_bytes_a_second
         self.free_ms = max(now_ms, self.free_ms) + size * 1000 // rate
 
@@ -223,13 +230,15 @@ class OutgoingMove:
 
     @property
     def due_ms(self) -> int:
-        """When to call :meth:`advance`, if no answer comes before."""
+        """The time at which :meth:`advance` should next continue this slot move. It is ``NEVER_MS`` while the
+        move waits for an answer."""
         if self._in_flight:
             return NEVER_MS
         return self._retry_at_ms or self._sender.free_ms
 
     def describe(self) -> dict[str, Any]:
-        """Returns the progress in plain values."""
+        """Returns this slot move's ``id``, its ``source`` and ``target`` groups, the number of its ``slots``,
+        the name of its phase (``step``), and the number of rows still to copy (``rows_left``)."""
         return {
             "id": self.id,
             "source": self.source,
@@ -256,7 +265,9 @@ class OutgoingMove:
         self._in_flight = self._retry_at_ms = self._tries = 0
 
     def state_changed(self, now_ms: int, state: ClusterState) -> None:
-        """Compares the move with group 0's state, which may have ended it."""
+        """Starts the cleanup if group 0's new ``state`` shows that this slot move has ended. If the slots
+        have a new owner, the source group redirects waiting clients and drops the slots. If the move was
+        abandoned, the source group serves them again."""
         # A move that the state lacks has ended, unless this node's replica of group 0 has yet to see it.
         if self.id in state.moves or state.next_move <= self.id or self.phase >= Phase.THAW:
             return
@@ -372,7 +383,8 @@ class OutgoingMove:
         self._lap_end = export.sent + self._lap_rows
 
     def _is_lap_sent(self, export: SlotExport) -> bool:
-        """Whether all rows of the current catch-up pass are sent. The copy then waits for the target's
+        """Whether all rows of the current catch-up pass are sent. Such a pass copies the rows of the moving
+        slots that clients changed during the previous pass. The move then waits for the target group's
         acknowledgements, which show that the target is available."""
         return self.phase == Phase.COPY and self._lap_rows > 0 and export.sent >= self._lap_end
 
@@ -406,7 +418,7 @@ class OutgoingMove:
             number = export.chunks
             body = export.stage(CHUNK_BYTES)
             if body is None:
-                if export.left:  # It has read many rows, but found nothing to send yet.
+                if export.left:  # The export has read many rows, but found nothing to send yet.
                     self._continue()
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
@@ -446,7 +458,8 @@ class OutgoingMove:
     # --- Answers ------------------------------------------------------------------------------------
 
     def answered(self, now_ms: int, chunk: int, answer: bytes) -> None:
-        """Handles the answer to a request of this slot move: continues the move, or schedules a retry."""
+        """Handles the answer to a request of this slot move: continues the move, or schedules a retry. If the
+        request carried a batch of rows, ``chunk`` is that batch's serial number."""
         self._in_flight -= 1
         self._continue()
         code, _, result = decode_answer(answer)
@@ -487,8 +500,13 @@ class OutgoingMove:
                 self._enter(Phase.REFUSE)
 
     def _target_answered(self, now_ms: int, chunk: int, is_done: bool, result: bytes) -> None:
-        """Handles the target group's answer to a chunk of rows, or to the ACTIVATE record that makes it serve
-        the slots. ``is_done`` says whether the target accepted the request."""
+        """Handles the target group's answer to the batch of rows with the serial number ``chunk``. If
+        ``chunk`` is ``_ACTIVATION``, the request was instead the final record that makes the target serve the
+        slots.
+
+        ``is_done`` says whether the target accepted the request. If it did not, ``result`` encodes how far
+        the move has come at the target.
+        """
         if is_done:
             if chunk == _ACTIVATION:
                 self._times[3] = now_ms
@@ -523,8 +541,9 @@ class OutgoingMove:
 
     def _failed(self, now_ms: int, chunk: int) -> None:
         """Schedules the retry of a request that had no effect, or whose outcome is unknown. The first retry
-        is immediate, since another leader may be known by now."""
-        if self.phase == Phase.FREEZE:  # It was not logged, unless the leadership is lost.
+        is immediate, since another leader may be known by now. ``chunk`` is ``_ACTIVATION`` if the request
+        was the final record that makes the target group serve the slots."""
+        if self.phase == Phase.FREEZE:  # The freeze was not logged, unless the leadership is lost.
             self._driver.intake.resume(self.id, self._outbox)
             self._enter(Phase.COPY)
             self._must_resend = True  # The answers to chunks under way at the freeze were ignored.

@@ -28,7 +28,8 @@ from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendReq
 
 WINDOW_ROWS: Final = 20_000
 WINDOW_BYTES: Final = 16 << 20
-"""One marker hashes at most ``WINDOW_ROWS`` rows or this many bytes, whichever limit is reached first."""
+"""Replicas are compared one key range at a time. A range has at most ``WINDOW_ROWS`` rows or this many bytes,
+whichever limit is reached first."""
 LOOKED_AT_A_TICK: Final = 64
 """The maximum number of groups that one tick checks for a due comparison."""
 PASS_MS: Final = 1000
@@ -39,7 +40,7 @@ interval if that is longer."""
 
 
 class Difference(NamedTuple):
-    """Replicas of a group that differ."""
+    """The finding that a group's replicas have different states: which nodes deviate, and which agree."""
 
     nodes: tuple[NodeId, ...]
     """The nodes that differ from the majority, or all nodes if no majority agrees."""
@@ -48,7 +49,8 @@ class Difference(NamedTuple):
 
 
 class Compared:
-    """The progress and the result of one group's comparisons."""
+    """The state of the background check that one group's replicas have identical data: when it is next due,
+    at which key it continues, and any difference that it has found."""
 
     __slots__ = ("began_ms", "boots", "changes", "difference", "due_ms", "start")
 
@@ -57,16 +59,18 @@ class Compared:
         self.began_ms = 0
         """When the last comparison began."""
         self.start = b""
-        """The key at which the next window begins. It is empty between two comparisons."""
+        """The first key of the next key range to compare. It is empty between two comparisons of the whole
+        group."""
         self.changes = -1
-        """``Applying.changes`` when the last comparison began."""
+        """The replica's count of applied entries (``Applying.changes``) when the last comparison began. It
+        shows whether the group has changed since."""
         self.boots: dict[NodeId, bytes] = {}
         """The boot id of each node that took part in the last comparison."""
         self.difference: Difference | None = None
 
     def is_left_alone(self, now_ms: int) -> bool:
-        """Whether the group can be skipped: no comparison is due or in progress, and no difference is
-        known."""
+        """Whether the background check that replicas have identical data can skip this group now: no
+        comparison is due or in progress, and no difference is known."""
         return now_ms < self.due_ms and not self.start and self.difference is None
 
 
@@ -142,7 +146,8 @@ class ReplicaComparisons:
     # --- Beginning ----------------------------------------------------------------------------------
 
     def tick(self, now_ms: int) -> None:
-        """Ends the comparison under way if it is complete or takes too long, and begins the next one."""
+        """Evaluates the running comparison of a group's replicas once all their state hashes have arrived, or
+        the wait has timed out. Then starts the next comparison that is due."""
         window = self._window
         if window is not None:
             if window.missing and not window.is_refused and not self._is_over(now_ms, window):
@@ -202,8 +207,8 @@ class ReplicaComparisons:
         return set() if info is None else {node for _, node in info.replicas}
 
     def _is_led_elsewhere(self, driver: GroupDriver) -> bool:
-        """Whether comparing the group is left to another node: its leader, if that node's release supports
-        comparisons, or its future leader, if none is known."""
+        """Whether this node leaves it to the group's leader to compare the replicas' states. That is so if
+        another node leads and its release supports these comparisons, or if no leader is known at present."""
         leader = driver.leader_node
         return not driver.leads and (leader is None or self._knows_windows(leader))
 
@@ -224,8 +229,8 @@ class ReplicaComparisons:
     # --- What arrives -------------------------------------------------------------------------------
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Handles the answer to the proposed record that makes replicas hash a key range. After an error, it
-        marks the current comparison as refused."""
+        """Handles a group's answer to the proposed record that makes its replicas hash a key range. After an
+        error, the next tick ends that comparison of replicas without waiting for their hashes."""
         window = self._window
         if window is not None and origin.request == window.number - PACED and answer[0] != Code.OK:
             window.is_refused = True
@@ -247,8 +252,9 @@ class ReplicaComparisons:
     # --- Results ------------------------------------------------------------------------------------
 
     def _is_over(self, now_ms: int, window: Window) -> bool:
-        """Whether to stop waiting for the missing hashes. Other nodes get about as much extra time as this
-        node needed for its own hash. The wait ends at once if one of them has disconnected or restarted."""
+        """Whether the comparison of replicas ``window`` should stop waiting for the state hashes that have
+        not arrived. Other nodes get about as much extra time as this node needed for its own hash. The wait
+        ends at once if an awaited node has disconnected or restarted."""
         if self._boots(window.missing) != {node: window.boots[node] for node in window.missing}:
             return True
         if self._node in window.missing:
@@ -297,7 +303,8 @@ class ReplicaComparisons:
 
 
 def _difference(digests: Mapping[NodeId, tuple[int, bytes, int]]) -> Difference | None:
-    """Which replicas differ, given the hash of each."""
+    """Returns which replicas' states differ from the majority, or None if all are equal. ``digests`` has
+    (revision, state hash, number of rows) for the replica on each node."""
     equal: dict[tuple[int, bytes, int], list[NodeId]] = {}
     for node, digest in sorted(digests.items()):
         equal.setdefault(digest, []).append(node)

@@ -55,7 +55,7 @@ class HashRequest:
     ) -> None:
         self.number = number
         self.clients = clients
-        """Request numbers, by connection."""
+        """The numbers of the client requests that wait for these hashes, by connection."""
         self.began_ms = self.heard_ms = began_ms
         """``heard_ms``: when a hash last came, or this node last hashed."""
         self.missing = missing
@@ -63,7 +63,8 @@ class HashRequest:
         self.hashes: dict[GroupId, list[Hash]] = {}
         """The hashes of each group's replicas, all for the same marker."""
         self.repeat: set[GroupId] = set()
-        """Groups that may not have logged the marker."""
+        """The groups to ask again, since the record that requests the hashes, or a hash itself, may have been
+        lost."""
         self.has_news = False
         """Whether a hash came since the last tick."""
         self.map_version = 0
@@ -83,7 +84,8 @@ class StateHashes:
         answer: Answer,
     ) -> None:
         """``comparisons`` receives the state hashes that were computed for background comparisons of
-        replicas, rather than for a client."""
+        replicas, rather than for a client. ``answer`` replies to a client. It takes the connection, the
+        request number, the hashes, and ``[group, node]`` for each replica whose hash is missing."""
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
@@ -133,9 +135,10 @@ class StateHashes:
             self._send_request(NodePart.STATE_HASHES, request, group, marker)
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Handles the answer to a proposed record that makes a group's replicas hash their state, and
-        schedules a retry if it failed. ``origin.request`` is
-        ``HashRequest.number << _GROUP_BITS | group``."""
+        """Handles a group's answer to the proposed record that makes its replicas hash their state, and
+        schedules a retry if it failed. ``origin.request`` has the group's id in its low ``_GROUP_BITS`` bits.
+        The higher bits say which collection of hashes the record was for, so that late answers are
+        ignored."""
         current, request = self._request, origin.request
         if current is not None and current.number == request >> _GROUP_BITS and answer[0] != Code.OK:
             current.repeat.add(GroupId(request & (1 << _GROUP_BITS) - 1))
@@ -228,7 +231,8 @@ class StateHashes:
 
 
 def _decode_report(payload: bytes) -> list[Any] | None:
-    """The fields of a HASH section, or None if it is malformed."""
+    """Decodes a peer's message with the hash of a replica's state. Returns ``[encoded request, group, node,
+    revision, hash, number of rows]``, or None if the message is malformed."""
     try:
         report = unpack(payload)
     except ValueError:

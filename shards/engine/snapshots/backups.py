@@ -58,7 +58,8 @@ class StateHead(NamedTuple):
 
 
 def encode_state_head(head: StateHead) -> bytes:
-    """Encodes the header of a group's backup, which is sent as the value of the first row."""
+    """Encodes the header of a group's backup. A backup is a stream of key-value rows, and the header is the
+    value of the first row."""
     return _HEAD.pack(*head[:4]) + encode_slots(head.slots)
 
 
@@ -69,13 +70,14 @@ def decode_state_head(value: bytes) -> StateHead:
 
 
 def encode_state_end(rows: int, encoded: bytes) -> bytes:
-    """Encodes the value of a transfer's last row: the number of data rows, and the hash of their ``encoded``
-    bytes."""
+    """Encodes the trailer of a group's backup, which is the value of its last row. The trailer has the number
+    of data ``rows``, and a hash of ``encoded``, the bytes of all these rows."""
     return _END.pack(rows, xxhash.xxh3_128_digest(encoded))
 
 
 def decode_state_end(value: bytes) -> tuple[int, bytes]:
-    """The number of rows and their hash, from the value of the last row. Raises ``struct.error``."""
+    """Decodes the trailer of a group's backup, which is the ``value`` of its last row. Returns the number of
+    data rows and their hash. Raises ``struct.error``."""
     rows, digest = _END.unpack(value)
     return rows, digest
 
@@ -166,8 +168,13 @@ class Backups:
     def ask(
         self, now_ms: int, driver: GroupDriver, transfer: int, number: int, reply: Callable[[bytes], object]
     ) -> bool:
-        """Calls ``reply`` with a piece of the state of a group that this node leads, perhaps later. Piece 0
-        begins the transfer, unless it is under way. Returns False if there are too many transfers."""
+        """Serves a client's request for one piece of the backup of a group that this node leads. ``transfer``
+        is an id that the client has chosen for this download, and ``number`` counts its pieces from 0. Piece
+        0 starts the download, unless it is already running.
+
+        ``reply`` is called with the piece, perhaps in a later round, or with no bytes if the piece is
+        unknown. Returns False, without a reply, if too many downloads are running.
+        """
         if not number and self._is_full:
             return False
         key = driver.group, transfer
@@ -199,7 +206,8 @@ class Backups:
             reply(UNKNOWN)
 
     def tick(self, now_ms: int) -> None:
-        """Gives up transfers whose client has gone silent, or that cannot begin here any more."""
+        """Ends the backup transfers whose client has stopped asking for data. Also ends those that have not
+        started yet, if this node no longer leads their group."""
         silence_ms = self._settings.snapshot_silence_ms
         for key, transfer in list(self._transfers.items()):
             if transfer.reply is None and now_ms - transfer.asked_ms > silence_ms:
@@ -209,7 +217,8 @@ class Backups:
                 self._end(key)
 
     def wake_in_ms(self, now_ms: int) -> int:
-        """How long the next round can wait, if nothing arrives."""
+        """Returns the milliseconds until the backup transfers next need a round of the engine, if no request
+        arrives earlier."""
         if self._beginning:
             return _POLL_MS
         return self._pace.wait_ms(now_ms) if self._asked else self._settings.snapshot_silence_ms

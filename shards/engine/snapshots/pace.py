@@ -12,7 +12,8 @@ _ARREARS_US: Final = 2000
 
 
 class Pace:
-    """A rate limiter that decides when the next part of a transfer or hash may be processed."""
+    """A limit in bytes per second for work that is done in parts: transferring a snapshot or a backup, or
+    hashing a replica's state."""
 
     __slots__ = ("_due_us", "_rate")
 
@@ -21,11 +22,12 @@ class Pace:
         self._due_us = 0
 
     def wait_ms(self, now_ms: int) -> int:
-        """How long the next part has to wait; 0 if it is due."""
+        """Returns the milliseconds until the rate limit allows more data to be processed; 0 if it does
+        now."""
         return max(0, (self._due_us + 999) // 1000 - now_ms)
 
     def took(self, now_ms: int, size: int, rows: int = 0) -> None:
-        """Charges a part of ``size`` bytes to the rate limit. Pass its number of ``rows`` to limit CPU time
-        as well."""
+        """Counts ``size`` processed bytes toward the rate limit. Each of the ``rows`` in that data counts as
+        ``ROW_COST_BYTES`` extra, which limits the CPU time for many small rows."""
         cost = size + rows * ROW_COST_BYTES
         self._due_us = max(self._due_us, now_ms * 1000 - _ARREARS_US) + cost * 1_000_000 // self._rate

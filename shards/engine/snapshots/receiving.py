@@ -51,8 +51,9 @@ class IncomingSnapshot:
     def __init__(
         self, group: GroupId, node: NodeId, message: Message, membership: Membership, epoch: int, now_ms: int
     ) -> None:
-        """``message`` is the consensus message of the snapshot's first part. ``epoch`` is the generation
-        number under which the snapshot's rows are stored. This replica must never have used it."""
+        """``node`` sends the snapshot, and ``message`` is the consensus message that came with its first
+        part. The snapshot's rows are stored under the generation number ``epoch``, which keeps them apart
+        from the replica's current rows. The replica must never have used that number."""
         self.group: Final = group
         self.node: Final = node
         self.replica: Final[ReplicaId] = message.receiver
@@ -75,7 +76,8 @@ class IncomingSnapshot:
         self._rows = 0
 
     def is_of(self, node: NodeId, message: Message) -> bool:
-        """Whether a part with this message belongs to this snapshot."""
+        """Whether a snapshot part that ``node`` sent with the consensus header ``message`` belongs to this
+        snapshot, rather than to another transfer."""
         return (
             self.node == node
             and self.transfer == message.context
@@ -89,7 +91,8 @@ class IncomingSnapshot:
         return bool(self._pending)
 
     def add(self, number: int, part: bytes, now_ms: int) -> bool:
-        """Keeps a part for :meth:`store`. Returns False, and ignores the part, if it is not the next one."""
+        """Queues a received part of the snapshot until :meth:`store` writes it. ``number`` is the part's
+        position in the snapshot. Returns False, and ignores the part, if it is not the next one in order."""
         if number != self.expected + len(self._pending) or self.is_complete:
             return False
         if len(self._pending) >= PENDING_PARTS_MAX or self._pending_bytes > PENDING_BYTES_MAX:
@@ -122,7 +125,8 @@ class IncomingSnapshot:
         return len(part)
 
     def delete(self, batch: Batch) -> None:
-        """Deletes the rows that were stored."""
+        """Adds to ``batch`` the deletion of all rows of this snapshot that were stored so far. Call it when
+        the snapshot is abandoned."""
         if self._has_rows:
             batch.drop_state(self.group, self.epoch)
 
@@ -157,7 +161,8 @@ class SnapshotReceiver:
         self._abandoned: list[IncomingSnapshot] = []
         """Snapshots whose rows are to be deleted."""
         self._epochs: dict[GroupId, int] = {}
-        """The last state epoch that each replica has used."""
+        """For each group, the highest generation number under which its replica has stored rows. Each
+        incoming snapshot gets the next number."""
         self._unwritten: dict[GroupId, _Installation] = {}
         self._unsynced: list[_Installation] = []
         self._pace: Final = Pace(self._settings.snapshot_bytes_a_second)
@@ -166,7 +171,8 @@ class SnapshotReceiver:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no snapshot is being received, and nothing is left to delete."""
+        """Whether no snapshot is being received, and no rows of an abandoned snapshot remain to be
+        deleted."""
         return not (self._receiving or self._abandoned)
 
     def of_voters(self) -> list[GroupId]:
@@ -179,7 +185,8 @@ class SnapshotReceiver:
         return any(snapshot.has_parts for snapshot in self._receiving.values())
 
     def wake_in_ms(self, now_ms: int) -> int:
-        """How long the next round can wait, if nothing arrives."""
+        """Returns the milliseconds until the incoming snapshots next need a round of the engine, if no
+        message arrives earlier."""
         if self._abandoned or any(snapshot.is_complete for snapshot in self._receiving.values()):
             return 0
         return self._pace.wait_ms(now_ms) if self._has_parts else self._settings.snapshot_silence_ms
@@ -292,7 +299,8 @@ class SnapshotReceiver:
             self.take_over()
 
     def _advance(self, now_ms: int) -> None:
-        """Stores one part, if it is due, or installs one snapshot; the groups take turns."""
+        """Writes one received part of a snapshot to the store if the rate limit allows, or installs one
+        complete snapshot. The groups that receive snapshots take turns."""
         is_due = not self._pace.wait_ms(now_ms)
         for group, snapshot in list(self._receiving.items()):
             if snapshot.index <= self._groups[group].replica.commit:
@@ -315,7 +323,8 @@ class SnapshotReceiver:
                 break
 
     def _install(self, snapshot: IncomingSnapshot) -> None:
-        """Hands the store one write that replaces the replica's state."""
+        """Installs a completely received snapshot, by one atomic write that makes its rows the replica's
+        state and deletes the old rows."""
         group, index, term = snapshot.group, snapshot.index, snapshot.term
         previous = self._groups[group]
         del self._receiving[group]
@@ -354,7 +363,8 @@ class SnapshotReceiver:
                 self._unsynced.append(installation)
 
     def synced(self) -> None:
-        """A sync is done: reports the installed snapshots that it made durable."""
+        """Tells the sender of each installed snapshot that the snapshot is now durable. Call it after each
+        sync of the store."""
         if not self._unsynced:
             return
         waiting = [pending for pending in self._unsynced if pending.round_number > self._writer.synced_round]

@@ -55,8 +55,9 @@ class OutgoingSnapshot:
         view: StateView,
         now_ms: int,
     ) -> None:
-        """``view`` and ``membership`` are the state after ``entry``. ``at`` is the receiver's node and its
-        boot id. ``transfer`` is a number that this node has never used before."""
+        """``entry`` is the term and index of the last log entry that the snapshot includes. ``view`` reads
+        the group's rows as of that entry, and ``membership`` is its membership then. ``at`` is the receiver's
+        node and boot id. ``transfer`` is an id for this transfer that this node has never used before."""
         self.group: Final = group
         self.receiver: Final = receiver
         self.node, self.boot_id = at
@@ -81,8 +82,8 @@ class OutgoingSnapshot:
         return self._walk is not None and self._window_bytes < window_bytes
 
     def send(self, term: Term, part_bytes: int, outbox: Outbox) -> int:
-        """Sends the next part. Returns its size, which exceeds ``part_bytes`` by at most a row. ``term`` is
-        the leader's."""
+        """Sends the next part of the snapshot, and returns the part's size, which exceeds ``part_bytes`` by
+        at most one row. ``term`` is the sending leader's current term."""
         part = self._make(part_bytes)
         self._window.append((self._next, part))
         self._window_bytes += len(part)
@@ -97,7 +98,8 @@ class OutgoingSnapshot:
             self._send(term, number, part, outbox)
 
     def acknowledged(self, number: int, now_ms: int) -> None:
-        """The receiver has stored every part before ``number``."""
+        """Notes that the receiver has stored all parts of the snapshot before the part with the serial number
+        ``number``, and frees the copies that were kept for resending."""
         window = self._window
         while window and window[0][0] < number:
             self._window_bytes -= len(window.popleft()[1])
@@ -159,7 +161,8 @@ class SnapshotSender:
 
     @property
     def awaited(self) -> set[GroupId]:
-        """The groups of which a snapshot will be taken as soon as their applied state is written."""
+        """The groups that must be flushed before a snapshot for a waiting follower can be read from the
+        store."""
         return {group for group, _ in self._wanted}
 
     def sends_to(self, node: NodeId) -> bool:
@@ -169,7 +172,8 @@ class SnapshotSender:
         )
 
     def describe(self, group: GroupId) -> list[Transfer]:
-        """A group's outgoing and refused snapshots, for the status."""
+        """Returns entries for the node's status: the progress of each snapshot that the group is sending, and
+        the reason of each follower that has refused one."""
         transfers: list[Transfer] = [
             {"to": snapshot.node, "index": snapshot.index, "bytes": snapshot.sent_bytes}
             for (of_group, _), snapshot in self._sending.items()
@@ -181,8 +185,8 @@ class SnapshotSender:
         return transfers
 
     def tick(self, now_ms: int) -> None:
-        """Finds followers that need a snapshot, and gives up transfers that make no progress. Voters come
-        first: their groups can lose fewer other replicas until they are back."""
+        """Finds followers that need a snapshot, and gives up transfers that make no progress. Voters get
+        their snapshots before learners, since a group tolerates fewer failures while a voter is behind."""
         followers = [
             (member in driver.replica.membership.learners, group, member)
             for group, driver in self._groups.awake.items()
@@ -221,7 +225,8 @@ class SnapshotSender:
                 sending.send_again(driver.replica.term, self._outbox)
 
     def wake_in_ms(self, now_ms: int) -> int:
-        """How long the next round can wait, if nothing arrives."""
+        """Returns the milliseconds until the outgoing snapshots next need a round of the engine, if no reply
+        arrives earlier."""
         if self._wanted:
             return 0
         if any(self._may_send(snapshot) for snapshot in self._sending.values()):
@@ -263,7 +268,8 @@ class SnapshotSender:
             driver.replica.snapshot_sending(member, index)
 
     def _send_part(self, now_ms: int) -> None:
-        """Sends one part, if it is due; the transfers take turns."""
+        """Sends the next part of one snapshot, if the rate limit allows. The outgoing snapshots take
+        turns."""
         settings, outbox = self._settings, self._outbox
         for key, sending in list(self._sending.items()):
             driver = self._groups.all[key[0]]
@@ -277,12 +283,14 @@ class SnapshotSender:
                 break
 
     def _may_send(self, sending: OutgoingSnapshot) -> bool:
-        """Whether the receiver is connected and has acknowledged enough."""
+        """Whether a snapshot has another part that may be sent now: the receiver must be connected, and the
+        unacknowledged bytes must be below their limit."""
         window_bytes = self._settings.snapshot_window_bytes
         return self._working.get(sending.node) is not None and sending.may_send(window_bytes)
 
     def on_reply(self, now_ms: int, node: NodeId, reply: Reply) -> None:
-        """The receiver of a snapshot has answered."""
+        """Handles a reply from the receiver of a snapshot. The reply acknowledges parts, reports that the
+        snapshot is installed, or rejects the transfer, which is then tried again later."""
         key = (reply.group, reply.replica)
         sending = self._sending.get(key)
         if sending is None or sending.transfer != reply.transfer or sending.node != node:

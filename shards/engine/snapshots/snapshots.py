@@ -29,17 +29,20 @@ class Snapshots:
 
     @property
     def is_idle(self) -> bool:
-        """Whether there is no transfer, and nothing left to delete."""
+        """Whether no snapshot or backup needs work now, and no rows of an abandoned snapshot remain to be
+        deleted."""
         return self.sender.is_idle and self.receiver.is_idle and self.backups.is_idle
 
     def awaited(self) -> Set[GroupId]:
-        """The groups of which a snapshot will be taken as soon as their applied state is written."""
+        """Returns the groups that must be flushed now, because an outgoing snapshot or a backup is waiting to
+        read their state from the store."""
         if self.is_idle:
             return _NONE
         return self.sender.awaited | self.backups.awaited
 
     def describe(self, group: GroupId) -> list[Transfer]:
-        """A group's transfers and refused snapshots, for the status."""
+        """Returns entries for the node's status: the group's outgoing and incoming snapshots, and the reason
+        of each follower that has refused one."""
         return [*self.sender.describe(group), *self.receiver.describe(group)]
 
     def closed(self, group: GroupId) -> None:
@@ -55,7 +58,8 @@ class Snapshots:
         self.backups.tick(now_ms)
 
     def wake_in_ms(self, now_ms: int) -> int:
-        """How long the next round can wait, if nothing arrives."""
+        """Returns the milliseconds until a snapshot or backup next needs a round of the engine, if no message
+        arrives earlier."""
         transfers_ms = min(self.receiver.wake_in_ms(now_ms), self.sender.wake_in_ms(now_ms))
         return min(transfers_ms, self.backups.wake_in_ms(now_ms))
 

@@ -96,7 +96,8 @@ def encode_row(key: bytes, value: bytes) -> bytes:
 
 
 def encode_rows(rows: Iterable[tuple[bytes, bytes]], size: int) -> tuple[bytes, int]:
-    """Takes rows until they have ``size`` bytes. Returns them encoded, and their number."""
+    """Encodes (key, value) pairs from ``rows`` until the output has at least ``size`` bytes, or no pair is
+    left. Returns the output, and how many rows it contains."""
     pieces: list[bytes] = []
     sizes = _ROW.pack
     for key, value in rows:
@@ -110,13 +111,14 @@ def encode_rows(rows: Iterable[tuple[bytes, bytes]], size: int) -> tuple[bytes, 
 
 
 def encode_end(rows: int, digest: bytes) -> bytes:
-    """Encodes the last part of a snapshot."""
+    """Encodes the last part of a snapshot, which has the total number of its ``rows`` and their hash
+    ``digest``."""
     return _END.pack(Part.END, rows, digest)
 
 
 def decode_head(part: bytes) -> Head:
-    """The inverse of :func:`encode_head`. If the version is unknown, only its number is read. Raises
-    :class:`ProtocolError`."""
+    """Decodes the first part of a snapshot: its format version and the group's membership. If this release
+    does not know the version, the returned membership is empty. Raises :class:`ProtocolError`."""
     try:
         _, version = _HEAD.unpack_from(part)
         if version != SNAPSHOT_VERSION:
@@ -146,7 +148,8 @@ def _size(part: bytes, at: int) -> int:
 
 
 def decode_end(part: bytes) -> End:
-    """The inverse of :func:`encode_end`. Raises :class:`ProtocolError`."""
+    """Decodes the last part of a snapshot: the number of its rows, and their hash. Raises
+    :class:`ProtocolError`."""
     try:
         _, rows, digest = _END.unpack(part)
     except struct.error:
@@ -155,12 +158,14 @@ def decode_end(part: bytes) -> End:
 
 
 def encode_snapshot(group: GroupId, message: Message, part: bytes) -> bytes:
-    """The SNAPSHOT section for a part."""
+    """Encodes the section that carries one ``part`` of a group's snapshot to a follower. ``message`` is the
+    consensus header, which identifies the snapshot and the part's position in it."""
     return section(SectionKind.SNAPSHOT, encode_raft(group, message)[-RAFT_BYTES:] + part)
 
 
 def decode_snapshot(payload: bytes) -> tuple[GroupId, Message, bytes]:
-    """Group, message and part of a SNAPSHOT section. Raises :class:`ProtocolError`."""
+    """Decodes a section that carries one part of a snapshot. Returns the group, the consensus header that
+    identifies the snapshot, and the part's bytes. Raises :class:`ProtocolError`."""
     group, message = decode_raft(payload[:RAFT_BYTES])
     part = payload[RAFT_BYTES:]
     if message.kind != MessageKind.SNAPSHOT or not part or part[0] > Part.END:
@@ -169,13 +174,14 @@ def decode_snapshot(payload: bytes) -> tuple[GroupId, Message, bytes]:
 
 
 def encode_reply(reply: Reply) -> bytes:
-    """The SNAPSHOT_REPLY section for a reply."""
+    """Encodes the section in which the receiver of a snapshot replies to the sender."""
     *numbers, text = reply
     return section(SectionKind.SNAPSHOT_REPLY, _REPLY.pack(*numbers) + text.encode())
 
 
 def decode_reply(payload: bytes) -> Reply:
-    """The reply in a SNAPSHOT_REPLY section. Raises :class:`ProtocolError` or ``UnicodeDecodeError``."""
+    """Decodes the section in which the receiver of a snapshot replies to the sender. Raises
+    :class:`ProtocolError` or ``UnicodeDecodeError``."""
     try:
         group, replica, transfer, taken, number = _REPLY.unpack_from(payload)
     except struct.error:

@@ -95,8 +95,9 @@ class ServedWatch:
 
 
 class Piece:
-    """A batch of encoded events, with a cache of its EVENTS frame for each watch id. Clients that use the
-    same watch id share that frame."""
+    """A batch of encoded events to send to several watches. A frame to a client contains the id that the
+    client gave its watch, so this caches one frame for each id. Clients that chose the same id share that
+    frame."""
 
     __slots__ = ("_frames", "events")
 
@@ -113,7 +114,7 @@ class Piece:
 
 
 class WatchedPartition:
-    """A partition, and the streams that watch it."""
+    """One partition of a primitive, and the watches that this node serves for it."""
 
     __slots__ = ("asked", "broad", "exact", "key", "streams", "target")
 
@@ -129,13 +130,15 @@ class WatchedPartition:
         """Whether the group's leader was asked if the partition, which is not open here, exists."""
 
     def covered_alike(self, stream: ServedWatch) -> dict[tuple[bytes, int], dict[ServedWatch, None]]:
-        """Returns the index in which ``stream`` belongs once it has caught up: ``exact`` if it watches a
-        single key, and otherwise ``broad``."""
+        """Returns the lookup table that lists the watch ``stream`` while it is caught up and gets live
+        events: ``self.exact`` if it watches a single key, and otherwise ``self.broad``. Both tables map (key
+        filter, flags) to a set of watches."""
         filter, flags = stream.variant
         return self.exact if filter and not flags & WatchFlag.PREFIX else self.broad
 
     def concerned(self, events: list[Event]) -> list[tuple[tuple[bytes, int], dict[ServedWatch, None]]]:
-        """Returns the covered (caught-up) streams that may want these events, grouped by filter and flags."""
+        """Returns the caught-up watches whose key filters may match some of ``events``. Each item is ((key
+        filter, flags), the watches with that filter and those flags)."""
         variants = list(self.broad.items())
         if not self.exact:
             return variants
@@ -149,7 +152,8 @@ class WatchedPartition:
 
 
 class WireEvents:
-    """Encodes an event when it is first needed, with and without the value that it replaced."""
+    """Encodes one change event for watches, lazily and at most once in each of two forms: with the key's
+    previous value, and without it."""
 
     __slots__ = ("_event", "_history", "_plain", "_with_previous")
 
@@ -166,7 +170,8 @@ class WireEvents:
         return bool(previous) and self._history.table.get(previous) is None
 
     def encoded(self, flags: int) -> bytes:
-        """The event's bytes for a stream with these flags."""
+        """Returns the encoded event for a watch with the options ``flags``. It includes the key's previous
+        value if the flags ask for that."""
         event = self._event
         if flags & WatchFlag.PREVIOUS and event.previous:
             if self._with_previous is None:
@@ -184,14 +189,16 @@ def _encode(event: Event, previous: bytes | None) -> bytes:
 
 
 def wants(filter: bytes, flags: int, key: bytes) -> bool:
-    """Whether a stream with this filter wants an event for ``key``. It gets all events without a key."""
+    """Whether a watch gets an event for ``key``. ``filter`` is the watched key, or a key prefix if ``flags``
+    say so; an empty filter matches every key. An event without a key goes to all watches."""
     if not filter or not key:
         return True
     return key.startswith(filter) if flags & WatchFlag.PREFIX else key == filter
 
 
 def behind(revision: int) -> bytes:
-    """Returns the cursor that points just after all events of ``revision``."""
+    """Returns the position in a partition's event history that lies just after all events of ``revision``. A
+    watch at that position continues with the next revision."""
     return EVENT_ID.pack(revision, _LAST_NUMBER)
 
 
@@ -209,14 +216,15 @@ class GroupWatches:
         self._revision = driver.applier.revision
         """Covered (caught-up) streams have been sent all events up to this revision."""
         self._last_watermark = self._revision
-        """The last watermark sent to every connection with covered streams."""
+        """The last revision that was announced to all connections as the point up to which their caught-up
+        watches are complete."""
         self._next_watermark_ms = 0
         self._lagging: dict[ServedWatch, None] = {}
         self._unconfirmed: dict[ServedWatch, None] = {}
-        """Streams of partitions that are not open here, and may have been deleted after the streams' cursors.
-        They are not covered until the partition opens, and end if the leader says that it is deleted."""
+        """The watches whose partition does not exist in this replica, and may have been deleted since their
+        positions. They wait until the partition appears, and end if the leader says that it is deleted."""
         self._connections: dict[int, int] = {}
-        """The number of covered streams of each connection."""
+        """The number of caught-up watches of each connection."""
         self._pushed: dict[int, None] = {}
         """Connections that this round sends events to."""
         self._watermarks: dict[int, list[Watermark]] = {}
@@ -246,7 +254,7 @@ class GroupWatches:
         return stream
 
     def remove(self, stream: ServedWatch) -> None:
-        """Removes a stream."""
+        """Stops serving the watch ``stream``, without notifying its client."""
         if stream.covered:
             self._uncover(stream)
         self._lagging.pop(stream, None)
@@ -269,8 +277,8 @@ class GroupWatches:
         return [watched for watched in self.watched.values() if not knows(*watched.key)]
 
     def moved(self, driver: GroupDriver) -> None:
-        """Switches to the replica's new state after a snapshot was installed. Each stream resumes at its
-        position, if the history still has it."""
+        """Switches the watches to the replica's new ``driver`` after a snapshot was installed. Each watch
+        resumes after the last event that it got, if the new state's event history reaches back that far."""
         self._applier.watched.clear()
         for watched in self.watched.values():
             for stream in watched.streams:
@@ -286,8 +294,12 @@ class GroupWatches:
     # --- The round ------------------------------------------------------------------------------------------
 
     def round(self, now_ms: int, outbox: Outbox) -> list[tuple[ServedWatch, int, str]]:
-        """Sends new events. Returns the streams that must end, each with a code and a text. End them before
-        :meth:`send_watermarks`: once a slot has left, the group's revisions say nothing about its events."""
+        """Sends new events to this replica's watches. Returns the watches that must end, each with an error
+        code and a message.
+
+        End them before :meth:`send_watermarks` tells clients up to which revision their watches are complete.
+        That claim would be false for a watch whose slot has moved to another group.
+        """
         ended: list[tuple[ServedWatch, int, str]] = []
         if self.driver.applier is not self._applier:
             self.moved(self.driver)
@@ -331,8 +343,9 @@ class GroupWatches:
         outbox: Outbox,
         ended: list[tuple[ServedWatch, int, str]],
     ) -> None:
-        """Sends newly applied events to the watches that have caught up and whose filters match. Adds the
-        watches that must end to ``ended``."""
+        """Sends newly applied events to the watches that have caught up and whose filters match. Each of
+        ``events`` is (partition id, event id, stored event), all encoded. Appends (watch, error code,
+        message) to ``ended`` for each watch whose primitive was deleted."""
         by_target: dict[bytes, list[Event]] = {}
         for target, mark, row in events:
             by_target.setdefault(target, []).append(read_event(mark, row))
@@ -419,12 +432,15 @@ class GroupWatches:
             self._lagging[stream] = None
 
     def _may_be_gone(self, stream: ServedWatch) -> bool:
-        """Whether the partition, which is not open here, may have been deleted after the stream's cursor."""
+        """Whether a watched partition that this replica does not have may have been deleted since the
+        revision that the watch ``stream`` has reached. If not, the watch has missed no event."""
         revision, _ = EVENT_ID.unpack(stream.cursor)
         return self._applier.deleted_behind(stream.watched.key[0], revision)
 
     def _read(self, outbox: Outbox, ended: list[tuple[ServedWatch, int, str]]) -> None:
-        """Reads the history for lagging streams, in turns, within the limits of one round."""
+        """Sends stored past events to the watches that have not caught up. The watches take turns, and one
+        round reads only a limited amount. Appends (watch, error code, message) to ``ended`` for each watch
+        that cannot continue."""
         bytes_left, events_left = ROUND_BYTES, ROUND_EVENTS
         for stream in list(self._lagging):
             if bytes_left <= 0 or events_left <= 0:
@@ -457,8 +473,9 @@ class GroupWatches:
                 self._lagging[stream] = None
 
     def _slice(self, stream: ServedWatch, history: History, outbox: Outbox) -> tuple[int, int, bool]:
-        """Sends one slice of the history. Returns the bytes sent, the events read, and whether the last one
-        deleted the primitive."""
+        """Sends the next batch of stored past events from ``history`` to a watch that is catching up. Returns
+        the number of bytes sent, the number of events read, and whether the last event was the primitive's
+        deletion."""
         filter, flags = stream.variant
         parts: list[bytes] = []
         size = passed = 0
@@ -516,7 +533,8 @@ class GroupWatches:
 
 
 def _pieces(parts: list[bytes]) -> list[bytes]:
-    """Joins encoded events into as few strings as ``PIECE_BYTES`` allows."""
+    """Concatenates the encoded events ``parts``, in order, into batches of at most ``PIECE_BYTES``, one for
+    each frame. A larger event is a batch by itself."""
     pieces: list[bytes] = []
     begun: list[bytes] = []
     size = 0
@@ -531,5 +549,6 @@ def _pieces(parts: list[bytes]) -> list[bytes]:
 
 
 def ended_frame(watch: int, code: int, text: str) -> bytes:
-    """A whole WATCH_ENDED frame."""
+    """Encodes the frame that tells a client that its watch with the id ``watch`` has ended, with an error
+    code and a message."""
     return encode_control(FrameKind.WATCH_ENDED, [watch, code, text])

@@ -75,7 +75,8 @@ class NodeWatches:
     # --- What clients send ----------------------------------------------------------------------------------
 
     def frame(self, connection: int, kind: int, payload: bytes) -> None:
-        """Handles a WATCH, CREDIT or UNWATCH frame. Raises ProtocolError."""
+        """Handles a client's frame that starts a watch (WATCH), lets a watch send more bytes (CREDIT), or
+        ends a watch (UNWATCH). Raises ProtocolError."""
         if kind == FrameKind.WATCH:
             self._watch(connection, decode_watch(payload))
         elif kind == FrameKind.CREDIT:
@@ -113,7 +114,8 @@ class NodeWatches:
         self._groups.touch(driver)
 
     def _refusal(self, count: int, request: WatchRequest) -> tuple[int, str] | None:
-        """Why a watch cannot be served here, or None."""
+        """Returns an error code and a message if this node cannot serve the requested watch, and otherwise
+        None. ``count`` is the number of watches that the client's connection already has."""
         settings = self._settings
         if count >= settings.watches_a_connection_max:
             return Code.OVERLOADED, f"the connection already has {count} watches"
@@ -184,7 +186,7 @@ class NodeWatches:
             )
 
     def primitives(self) -> Iterator[PrimitiveId]:
-        """The primitive of each watch."""
+        """Yields the id of the watched primitive once for each watch that this node serves."""
         for watches in self._connections.values():
             for _, stream in watches.values():
                 yield _primitive(stream.request)
@@ -238,8 +240,8 @@ class NodeWatches:
                     self._keep_if_idle(group, watched)
 
     def _keep_if_idle(self, group: GroupWatches, watched: WatchedPartition) -> None:
-        """Opens a watched partition again if it is idle, such as an election without candidates. Otherwise
-        the group would remove it."""
+        """Keeps a watched partition from being removed as unused, as an election without candidates would be.
+        If the partition is idle, this proposes the record that opens it once more, which counts as a use."""
         driver = group.driver
         if driver.applier.is_idle(*watched.key):
             slot, primitive, partition = watched.key
@@ -250,9 +252,10 @@ class NodeWatches:
     # --- Partitions that are not open here ------------------------------------------------------------------
 
     def _ask_if_unknown(self, group: GroupWatches, watched: WatchedPartition) -> None:
-        """Asks the group's leader about a partition that is not open here. If the primitive exists, the
-        leader opens the partition for it; else the watch ends. The query names an operation that no type has,
-        and so does nothing else."""
+        """Sends the group's leader a dummy query for a watched partition that this replica does not have.
+        Partitions are created on first use, so the query makes the leader create the partition if its
+        primitive exists. Otherwise the answer ends the watches. The query's operation is invalid for every
+        type, so it has no other effect."""
         driver = group.driver
         if watched.asked or driver.applier.knows(*watched.key):
             return
