@@ -90,7 +90,7 @@ class _Login:
             self._renew_at = None
 
 
-class _PlainClient(aetcd.Client):  # type: ignore[misc]
+class _PlainClient(aetcd.Client):  # type: ignore[misc]  # aetcd has no types.
     """A client with a login and without TLS."""
 
     def __init__(self, user: str, password: str | None, **settings: Any) -> None:
@@ -103,7 +103,7 @@ class _PlainClient(aetcd.Client):  # type: ignore[misc]
         await self._login.ensure(self)
 
 
-class _TlsClient(aetcd.Client):  # type: ignore[misc]
+class _TlsClient(aetcd.Client):  # type: ignore[misc]  # aetcd has no types.
     """aetcd has no TLS, so this gives it a channel. It cannot watch: aetcd keeps that part private."""
 
     def __init__(self, channel: Any, user: str | None, password: str | None) -> None:
