@@ -295,8 +295,8 @@ class ClusterObjects:
         host = {"fieldRef": {"fieldPath": "spec.nodeName"}}
         founders = founders_of(self._spec)
         file = (self._spec.get("restore") or {}).get("file")
-        backup = f"/restore/{file}" if file else "/restore"
-        more = [f"--restore={backup}"] if restores else []
+        flags = [f"--restore=/restore/{file}", "--strict-restore"] if file else ["--restore=/restore"]
+        more = flags if restores else []
         container = self._container(
             ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *more],
             [{"name": "ZONE", "valueFrom": zone}, {"name": "KUBERNETES_NODE_NAME", "valueFrom": host}],

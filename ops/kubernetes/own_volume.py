@@ -1,15 +1,19 @@
 """Keeps a pod from starting on a copy of its volume, and protects its claim from pruning.
 
 A file on the volume records where it last served. Two kinds of copies would harm a cluster that still runs:
-one in another namespace has that cluster's addresses, and one that is restored into it lacks votes and writes
-that the node has acknowledged. After a whole namespace is restored under its name, the pods start.
+
+- A copy in another namespace has that cluster's addresses, and would take the place of the original node.
+- A copy that was made while the node ran lacks votes and writes that the node acknowledged later.
+
+So a pod does start on a volume that was moved while its node was stopped, and after a whole namespace is
+restored.
 """
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -21,16 +25,19 @@ from quorate.shards.logs import log
 from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file, write_small_file
 
 _ASKING_S: Final = 3.0
-"""How long a restart waits for the API server. A member must be able to start without it."""
+"""How long a restart waits for the API server or another pod. A member must be able to start alone."""
 
 
 class OwnVolume:
     """The volume of this pod."""
 
-    def __init__(self, api: Api, namespace: str, place: Place, data: Path) -> None:
+    def __init__(self, api: Api, namespace: str, place: Place, data: Path, *, peer_port: int) -> None:
         self._api: Final = api
         self._namespace: Final = namespace
         self._pod: Final = place.name
+        ordinals = sorted({0, 1, place.ordinal})  # With two pods, one answers while the other restarts.
+        self._addresses: Final = [[place.host(ordinal), peer_port] for ordinal in ordinals]
+        self._is_recorded = False
         self._file: Final = data / ".kubernetes"  # Every release ignores hidden files.
         self._claim: Final = path_of("v1", "persistentvolumeclaims", namespace, f"data-{place.name}")
         self._founding: Final = f"{place.stateful_set}-founding"
@@ -47,7 +54,21 @@ class OwnVolume:
             if error.is_temporary:
                 raise
             log.warning("cannot protect the claim from pruning; upgrade the chart", reason=str(error))
-        origin = {"namespace": self._namespace, "claim": _uid(claim), "founding": _uid(founding)}
+        self._is_recorded = True
+        await self._write(_uid(claim), _uid(founding))
+
+    async def record_stop(self) -> None:
+        """Records that the node has stopped, so that the volume may be copied to a new claim."""
+        if self._is_recorded:
+            await self._write("", "")
+
+    async def _write(self, claim: str, founding: str) -> None:
+        origin = {
+            "namespace": self._namespace,
+            "addresses": self._addresses,
+            "claim": claim,
+            "founding": founding,
+        }
         try:
             await trio.to_thread.run_sync(write_small_file, self._file, origin)
         except OSError as error:
@@ -68,10 +89,11 @@ class OwnVolume:
             return
         claim = await self._find(self._claim) if founding else {}
         is_new_claim = origin["claim"] not in ("", _uid(claim))
-        if origin["namespace"] != self._namespace:
+        elsewhere = [address for address in origin.get("addresses", []) if address not in self._addresses]
+        if origin["namespace"] != self._namespace and await _any_listens(elsewhere):
             problem = (
-                f"is from the namespace {origin['namespace']}, and a copy would disturb the cluster there: "
-                "delete the claims here, and restore a backup with restore.claimName"
+                f"is from the namespace {origin['namespace']}, and would disturb the cluster that runs "
+                "there: delete the claims here, and restore a backup with restore.claimName"
             )
         elif is_new_claim and _is_restored(claim) and origin["founding"] == _uid(founding):
             problem = (
@@ -96,6 +118,18 @@ class OwnVolume:
         except (ApiError, Unreachable, trio.TooSlowError) as error:
             notice(f"cannot read {path}: {str(error) or 'no answer'}")
             return {}
+
+
+async def _any_listens(addresses: list[list[Any]]) -> bool:
+    """Whether this pod can connect to any ``[host, port]``."""
+    for host, port in addresses:
+        with trio.move_on_after(_ASKING_S):
+            try:
+                async with await trio.open_tcp_stream(host, port):
+                    return True
+            except OSError as error:
+                log.info("no node runs where this volume last served", host=host, reason=str(error))
+    return False
 
 
 def _uid(found: Object) -> str:

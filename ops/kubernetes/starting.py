@@ -107,14 +107,15 @@ class Start:
         self._options: Final = options
         self._founders: Final = founders
         self._data: Final = Path(options.data or "")
-        self._volume: Final = OwnVolume(api, namespace, place, self._data)
         self._client_port: Final = parse_address(options.listen or "", "listen").port
         self._peer_port: Final = parse_address(options.peer or "", "peer").port
+        self.volume: Final = OwnVolume(api, namespace, place, self._data, peer_port=self._peer_port)
         self._tls: Final = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
 
-    async def options(self, backup: Path | None) -> dict[str, Any]:
+    async def options(self, backup: Path | None, *, strict: bool = False) -> dict[str, Any]:
         """The settings that place the node in its cluster: the initial members, or those that it joins.
-        An empty volume is filled from ``backup`` if there is no cluster yet. Raises Failure."""
+        An empty volume is filled from ``backup`` if there is no cluster yet. With ``strict``, a volume that
+        has other data than ``backup`` is refused. Raises Failure."""
         place = self._place
         given: dict[str, Any] = {
             "name": place.name,
@@ -141,7 +142,7 @@ class Start:
                 notice(f"files that were not the node's are now in {kept}")
             volume = Volume()
         if volume.is_member:
-            await self._check_volume(backup)
+            await self._check_volume(backup, strict=strict)
         if volume.founders:
             # The setting only shapes a new cluster. Raised later, it must not keep this pod from starting.
             if (self._options.replicas or 0) > len(volume.founders):
@@ -155,13 +156,13 @@ class Start:
         async with answering(health, [place.host(place.ordinal)], lambda: _PREPARING):
             return {**given, **await self._place_in_cluster(volume, backup)}
 
-    async def _check_volume(self, backup: Path | None) -> None:
+    async def _check_volume(self, backup: Path | None, *, strict: bool) -> None:
         """Raises Failure if a member's volume has other data than this pod is meant to serve."""
         from quorate.ops.kubernetes.restored import forget_backup, is_restored  # loads the store
 
-        pod, record = self._place.name, await self._volume.find_founding()
+        pod, record = self._place.name, await self.volume.find_founding()
         recorded = record.get("data") or {}
-        await self._volume.refuse_copy(record)
+        await self.volume.refuse_copy(record)
         if not may_serve(await trio.to_thread.run_sync(read_lineage, self._data), recorded):
             patch = json.dumps({"data": {CLUSTER: None, FOUNDERS: None}})
             raise Failure(
@@ -176,12 +177,18 @@ class Start:
         is_running = FOUNDED in recorded
         if not record or (is_running and RESTORE in recorded):
             return  # A member starts without the API server, and the controller reports an ignored restore.
-        if not await trio.to_thread.run_sync(lambda: is_restored(self._data, backup, is_running=is_running)):
+        if await trio.to_thread.run_sync(lambda: is_restored(self._data, backup, is_running=is_running)):
+            notice(f"{pod} continues with the data on its volume, and does not restore {backup} again")
+        elif strict:
             raise Failure(
                 f"cannot restore {backup}: the volume of {pod} already has data. Restore under another name. "
                 "To continue with this data instead, remove `restore` from the values, and delete the pod"
             )
-        notice(f"{pod} continues with the data on its volume, and does not restore {backup} again")
+        else:
+            log.warning(
+                "the backup is not restored, since the volume already has data; restore under another name",
+                backup=str(backup),
+            )
 
     async def _place_in_cluster(self, volume: Volume, backup: Path | None) -> dict[str, Any]:
         """The initial members for a node without a cluster, or the members that it joins; nothing if it was
@@ -260,7 +267,7 @@ class Start:
                 record = await self._api.request("GET", self._record)
                 if FOUNDED not in (record.get("data") or {}):
                     await self._api.merge(self._record, {"data": {FOUNDED: "true"}})
-                await self._volume.record(record)
+                await self.volume.record(record)
                 return
             except (ApiError, Unreachable) as error:
                 log.warning("cannot record that the cluster exists", reason=str(error))
@@ -321,9 +328,9 @@ class Start:
         await insist(addresses, self._tls, f"{place.name} cannot take its previous place yet", replace)
 
 
-async def run(start: Start, options: Options, backup: Path | None) -> int:
+async def run(start: Start, options: Options, backup: Path | None, *, strict: bool = False) -> int:
     """Starts the node and runs it until a signal. Returns the exit code. Raises Failure."""
-    plan = Plan(merge(Options(**await start.options(backup)), options))
+    plan = Plan(merge(Options(**await start.options(backup, strict=strict)), options))
     sys.stderr.flush()
 
     async def served() -> None:
@@ -333,4 +340,6 @@ async def run(start: Start, options: Options, backup: Path | None) -> int:
         notice("stopping: the volume is left from another cluster than the one that the other pods serve")
         signal.raise_signal(signal.SIGTERM)
 
-    return await plan.run(until_eof=False, served=served)
+    code = await plan.run(until_eof=False, served=served)
+    await start.volume.record_stop()
+    return code

@@ -289,6 +289,14 @@ def test_a_reinstallation_bootstraps_no_cluster_beside_the_volume_of_a_later_pod
     shop.helm({**PLAIN, "replicas": 2})
 
 
+def test_a_restore_over_a_kept_claim_warns(shop: Shop) -> None:
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    shop.kubernetes.create(shop.namespace, resource("PersistentVolumeClaim", "data-shop-0", spec=spec))
+    restore = {"claimName": "old", "strict": True}
+    assert "the backup is NOT restored" in shop.helm({**PLAIN, "replicas": 1, "restore": restore})
+    assert "--strict-restore" in shop.kubectl("get", "statefulset", "shop", "-o", "json")
+
+
 def test_a_running_cluster_refuses_only_a_new_restore(shop: Shop) -> None:
     values = {**PLAIN, "replicas": 1, "restore": {"claimName": "old"}}
     shop.helm(values)

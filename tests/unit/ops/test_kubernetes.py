@@ -43,7 +43,7 @@ from quorate.ops.nodes.options import Options
 from quorate.router.tls.certificates import Tls
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.small_file import write_small_file
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import environment, free_port
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
 from tests.helpers.waiting import GUARD_S
 
@@ -515,14 +515,18 @@ async def test_the_only_node_does_not_found_a_second_cluster_when_its_volume_is_
         ("namespace restored", ""),
         ("rights missing", ""),
         ("claim restored", "restored from a copy"),
-        ("other namespace", "from the namespace default"),
+        ("claim cloned after a stop", ""),
+        ("other namespace", ""),
+        ("other namespace beside the original", "from the namespace default"),
     ],
 )
 async def test_a_pod_protects_its_claim_and_refuses_only_harmful_copies(
     api: FakeKubernetes, tmp_path: Path, event: str, refusal: str
 ) -> None:
-    client, place = Api(api.url), Place("q-0", "{pod}")
-    options = Options(data=str(tmp_path), listen="127.0.0.1:7400", peer="127.0.0.1:7500")
+    client, place = Api(api.url), Place("q-0", "127.0.{ordinal}.1")
+    # The API server's port stands in for that of a running node.
+    port = api.url.rpartition(":")[2] if "original" in event else free_port(1)
+    options = Options(data=str(tmp_path), listen="127.0.0.1:7400", peer=f"127.0.0.1:{port}")
     claim, record = path_of("v1", "persistentvolumeclaims", "default", "data-q-0"), f"{MAPS}/q-founding"
 
     async def recreate(path: str, labels: dict[str, str]) -> None:
@@ -533,10 +537,15 @@ async def test_a_pod_protects_its_claim_and_refuses_only_harmful_copies(
     await recreate(claim, restored)
     await recreate(record, {})
     write_small_file(tmp_path / "founding", {"stores": {"q-0": "00"}})
-    await Start(client, "default", place, options, 3).record()
+    original = Start(client, "default", place, options, 3)
+    await original.record()
     assert "Prune=false" in str(api.get(claim))
 
-    namespace = "drill" if event == "other namespace" else "default"
+    if "stop" in event:
+        await original.volume.record_stop()
+    namespace = "default"
+    if "other namespace" in event:
+        namespace, place = "drill", Place("q-0", "{pod}.drill")
     claim, record = claim.replace("default", namespace), record.replace("default", namespace)
     if event != "restart":
         await recreate(claim, {} if event == "claim rebound" else restored)

@@ -121,3 +121,6 @@ restore:
   claimName: ""
   # The name of a backup in that claim. Default: the newest.
   file: ""
+  # The pod fails if its volume is left from an earlier release and has other data. Otherwise it continues with that
+  # data, and restores nothing. Setting file turns this on, too.
+  strict: false

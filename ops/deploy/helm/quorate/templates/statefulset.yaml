@@ -70,6 +70,9 @@ spec:
             - --zone=$(ZONE)
             {{- if (.Values.restore).claimName }}
             - --restore=/restore{{ with .Values.restore.file }}/{{ . }}{{ end }}
+            {{- if or .Values.restore.strict .Values.restore.file }}
+            - --strict-restore
+            {{- end }}
             {{- end }}
           {{- end }}
           env: {{- include "quorate.env" (dict "root" . "own" "quorate.nodeEnvironment") | nindent 12 }}
