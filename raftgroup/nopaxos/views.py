@@ -82,9 +82,12 @@ def _count_agreed(s: State) -> None:
 
 
 def on_timeout_now(s: State, m: Message) -> None:
-    """Begins the next view, because the leader or the candidate hands over to this replica. Even a replica
-    that was removed from the group does so: it may be the only replica that can tell the others of the new
-    membership."""
+    """Starts a view change (an election) at once, with this replica as the candidate, because the sender of
+    ``m`` asks for it. The sender is either a leader that transfers its leadership, or a candidate that gives
+    up because its log is too far behind this replica's log.
+
+    This replica becomes a candidate even if an entry in its log has removed it from the group. It may be
+    the only reachable replica that has that entry, so that the others can get the entry from nowhere else."""
     trust(s, m.hint, m.commit)
     _become_candidate(s, NOBODY)
 
