@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from quorate.ops.kubernetes.api import Api, ApiError, Object, path_of
 from quorate.ops.kubernetes.claims import protection, requested_bytes
 from quorate.ops.kubernetes.clusters import Clusters
-from quorate.ops.kubernetes.objects import VERSION, path_to
+from quorate.ops.kubernetes.objects import CLIENT_LABEL, VERSION, path_to
 from quorate.ops.kubernetes.outcomes import LOOK_S, SOON_S, Condition, Outcome
 from quorate.ops.kubernetes.ownership import (
     MANAGED_BY,
@@ -42,6 +42,9 @@ async def look_at_backup(api: Api, clusters: Clusters, resource: Object) -> Outc
         raise Conflict(existing_claim, resource, f"label the claim {MANAGED_BY}=quorate to save there")
     if found is None or job["kind"] == "CronJob":
         found = await apply_own(api, resource, job)
+    elif found["metadata"].get("ownerReferences") and not is_adopted(found, resource):
+        waiting = "Kubernetes is still deleting the job of an earlier Backup of this name"
+        return Outcome([Condition("Saved", False, "Running", waiting)], {}, SOON_S)
     else:  # A job's pod cannot change.
         found = await adopt(api, resource, found)
     outcome = await _outcome(api, found, claim["metadata"]["name"])
@@ -114,7 +117,9 @@ async def _scheduled_condition(api: Api, cron_job: Object) -> Condition:
 
 async def _latest_failure(api: Api, cron_job: Object, since: str) -> str:
     """Describes the latest failed job that was created since a time; empty if there is none."""
-    listed = await api.request("GET", path_of("batch/v1", "jobs", cron_job["metadata"]["namespace"]))
+    # The application's jobs might not fit in memory. Kubernetes gives a job the labels of its pod.
+    path = path_of("batch/v1", "jobs", cron_job["metadata"]["namespace"])
+    listed = await api.request("GET", f"{path}?labelSelector={CLIENT_LABEL}=true")
     jobs = [job for job in listed.get("items") or () if is_adopted(job, cron_job)]
     for job in sorted(jobs, key=lambda job: job["metadata"]["creationTimestamp"], reverse=True):
         failed = _true_conditions(job).get("Failed")

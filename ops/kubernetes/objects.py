@@ -46,7 +46,8 @@ _PLURALS: Final = {
     "ServiceAccount": "serviceaccounts",
     "StatefulSet": "statefulsets",
 }
-_CLIENT: Final = {f"{GROUP}/client": "true"}
+CLIENT_LABEL: Final = f"{GROUP}/client"
+_CLIENT: Final = {CLIENT_LABEL: "true"}
 """The label of pods that may always connect: backups and the controller."""
 
 
@@ -295,11 +296,16 @@ class ClusterObjects:
         host = {"fieldRef": {"fieldPath": "spec.nodeName"}}
         founders = founders_of(self._spec)
         file = (self._spec.get("restore") or {}).get("file")
-        flags = [f"--restore=/restore/{file}", "--strict-restore"] if file else ["--restore=/restore"]
-        more = flags if restores else []
+        backup = f"/restore/{file}" if file else "/restore"
+        more = [f"--restore={backup}"] if restores else []
+        variables: list[Object] = [
+            {"name": "ZONE", "valueFrom": zone},
+            {"name": "KUBERNETES_NODE_NAME", "valueFrom": host},
+        ]
+        if restores and file:
+            variables.append({"name": "QUORATE_STRICT_RESTORE", "value": "1"})
         container = self._container(
-            ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *more],
-            [{"name": "ZONE", "valueFrom": zone}, {"name": "KUBERNETES_NODE_NAME", "valueFrom": host}],
+            ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *more], variables
         )
         container["lifecycle"] = {"preStop": {"exec": {"command": ["quorate", "kubernetes", "leave", hosts]}}}
         if restores:

@@ -137,6 +137,20 @@ async def test_a_cluster_its_primitives_and_backups_follow_their_resources(tmp_p
                 assert names == ["shop-0", "shop-1", "shop-2"]
 
 
+async def test_a_recreated_backup_does_not_count_the_job_of_its_predecessor() -> None:
+    with fake().serving() as api, refusing() as address:
+        create(api, "Cluster", "shop", allowPlaintext=True)
+        create(api, "Backup", "now", cluster="shop")
+        job = path("jobs", "now-backup", "apis/batch/v1")
+        owner = {"apiVersion": VERSION, "kind": "Backup", "name": "now", "uid": "former"}
+        api.put(job, {"kind": "Job", "metadata": {"ownerReferences": [owner]}})
+        api.set_status(job, {"succeeded": 1})
+        async with controlled(api, lambda cluster: [address]):
+            await until(lambda: "earlier" in condition(api, "backups", "now", "Saved").get("message", ""))
+            api.remove(job)
+            await until(lambda: api.has(job))
+
+
 async def test_backups_are_jobs_whose_volumes_outlive_them() -> None:
     with fake().serving() as api, refusing() as address:
         create(api, "Cluster", "shop", allowPlaintext=True)

@@ -208,7 +208,7 @@ def test_a_pod_that_lost_its_volume_while_uninstalled_joins_its_cluster(
 
 
 def test_old_volumes_neither_replace_a_restore_nor_serve_beside_it(
-    api: FakeKubernetes, tmp_path: Path
+    api: FakeKubernetes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     backups, record = tmp_path / "backups", path("configmaps", "q-founding", "api/v1")
     backups.mkdir()
@@ -221,7 +221,8 @@ def test_old_volumes_neither_replace_a_restore_nor_serve_beside_it(
             assert quorate("snapshot", "save", str(backups), url=pods.url).returncode == 0
     api.remove(record)
     scale(pods, 1)
-    restore = "--strict-restore", "--restore", str(min(backups.glob("*.backup")))
+    monkeypatch.setenv("QUORATE_STRICT_RESTORE", "1")
+    restore = "--restore", str(min(backups.glob("*.backup")))
     with Pods(api, "q", tmp_path, 1, *restore).followed() as pods:
         wait_until(lambda: "already has data" in pods.said(0))
     shutil.rmtree(pods.volume(0))

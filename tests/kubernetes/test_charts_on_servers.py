@@ -294,7 +294,7 @@ def test_a_restore_over_a_kept_claim_warns(shop: Shop) -> None:
     shop.kubernetes.create(shop.namespace, resource("PersistentVolumeClaim", "data-shop-0", spec=spec))
     restore = {"claimName": "old", "strict": True}
     assert "the backup is NOT restored" in shop.helm({**PLAIN, "replicas": 1, "restore": restore})
-    assert "--strict-restore" in shop.kubectl("get", "statefulset", "shop", "-o", "json")
+    assert "QUORATE_STRICT_RESTORE" in shop.kubectl("get", "statefulset", "shop", "-o", "json")
 
 
 def test_a_running_cluster_refuses_only_a_new_restore(shop: Shop) -> None:

@@ -41,7 +41,6 @@ async def node(
     data: Annotated[Path, Parameter(metavar="DIR")] = DATA,
     zone: str = "",
     restore: Annotated[Path | None, Parameter(metavar="DIR|FILE")] = None,
-    strict_restore: bool = False,
     pod: str | None = None,
     namespace: str | None = None,
     server: Server = None,
@@ -65,9 +64,8 @@ async def node(
     zone
         The zone of the pod's host. Each group's replicas are spread over the zones.
     restore
-        Backup to start from, if there is no cluster yet. It needs `--founders 1`.
-    strict_restore
-        Fail if the volume has other data than the backup, instead of continuing with that data.
+        Backup to start from, if there is no cluster yet. It needs `--founders 1`. A node whose volume has
+        other data continues with that data; with QUORATE_STRICT_RESTORE=1, it fails instead.
     pod
         The pod's name. Default: the host name.
     namespace
@@ -84,7 +82,7 @@ async def node(
     logs.configure(options.log_level or "info")
     place = Place(pod or socket.gethostname(), hosts)
     start = Start(connect(server), own_namespace(namespace), place, options, founders)
-    return await run(start, options, restore, strict=strict_restore)
+    return await run(start, options, restore, strict=os.environ.get("QUORATE_STRICT_RESTORE") == "1")
 
 
 @app.command

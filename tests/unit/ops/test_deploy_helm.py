@@ -233,6 +233,13 @@ def test_the_definition_and_the_controller_refuse_what_does_not_apply_to_a_datab
     assert rules[reason.removesuffix(": leave it out")].endswith(f"!has(self.{name})")
 
 
+@needs_helm
+@pytest.mark.parametrize(("claim", "jobs"), [("old-backup", 1), ("shop-backup", 0)])
+def test_no_job_competes_with_a_restore_for_the_claim_of_the_backups(claim: str, jobs: int) -> None:
+    values = {**SECURED, "replicas": 1, "backup": {"schedule": "@daily"}, "restore": {"claimName": claim}}
+    assert [found["kind"] for found in render(values)].count("Job") == jobs
+
+
 def test_a_backup_that_fails_keeps_its_log_and_one_that_hangs_ends() -> None:
     [cron] = [one for one in made(SETS["full"]) if one["kind"] == "CronJob"]
     job = cron["spec"]["jobTemplate"]["spec"]

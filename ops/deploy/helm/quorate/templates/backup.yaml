@@ -31,6 +31,8 @@ spec:
       activeDeadlineSeconds: 43200
       {{- $save := list "snapshot" "save" "/backups" "--keep" (toString .Values.backup.keep) "--wait" "5m" }}
       template: {{- include "quorate.backupPod" (dict "root" . "args" $save) | nindent 8 }}
+{{- /* During a restore from this claim, the job could not mount it on another host than the node's. */}}
+{{- if ne ((.Values.restore).claimName | default "") (print $name "-backup") }}
 ---
 # Most storage classes bind a claim only when a pod uses it. Without this job, `helm --wait` and Argo CD would wait for
 # the first backup. A job cannot change, so its name follows from its pod.
@@ -45,6 +47,7 @@ metadata:
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 spec:
   template: {{- $pod | nindent 4 }}
+{{- end }}
 {{- end }}
 
 {{- /* A pod that runs `quorate` with the volume of the backups. Takes `root` and `args`. */ -}}

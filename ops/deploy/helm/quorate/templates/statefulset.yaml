@@ -70,9 +70,6 @@ spec:
             - --zone=$(ZONE)
             {{- if (.Values.restore).claimName }}
             - --restore=/restore{{ with .Values.restore.file }}/{{ . }}{{ end }}
-            {{- if or .Values.restore.strict .Values.restore.file }}
-            - --strict-restore
-            {{- end }}
             {{- end }}
           {{- end }}
           env: {{- include "quorate.env" (dict "root" . "own" "quorate.nodeEnvironment") | nindent 12 }}
@@ -191,9 +188,12 @@ spec:
 - name: ZONE
   valueFrom:
     fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
-# Not a flag, which an older image would refuse.
+# These are not flags, which an older image would refuse.
 - name: KUBERNETES_NODE_NAME
   valueFrom:
     fieldRef: {fieldPath: spec.nodeName}
+{{- if or (.Values.restore).strict (.Values.restore).file }}
+- {name: QUORATE_STRICT_RESTORE, value: "1"}
+{{- end }}
 {{- end }}
 {{- end }}
