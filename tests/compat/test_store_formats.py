@@ -144,3 +144,9 @@ async def test_a_store_of_level_13_opens_and_returns_a_dead_takers_elements(
         monkeypatch.setattr(embedding, "EngineSettings", EngineSettings)  # Stored sessions end.
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_13.check(client)
+
+
+def test_a_node_of_level_13_keeps_its_settings_imports_lifetimes_and_stopped_machine(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_13_served.tar.xz", tmp_path)
+    with state_of_level_13.serving(tmp_path / "data") as (_, url):
+        state_of_level_13.check_served(url)
