@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.primitives.host.catalog import is_listed
 from quorate.primitives.host.context import HOLDER, HostContext
-from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.deduplication import DeduplicationTable, Target
 from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import ATTENDED, GROUP_NAMES, HostTable, after
 from quorate.primitives.host.sessions import SessionTable
@@ -61,7 +61,7 @@ class Inspection:
         lock."""
         session = self._sessions.alive.get(number)
         dedups = [] if session is None else list(session.dedups.values())
-        return sum([target[2] < ATTENDED for dedup in dedups for target in dedup.pending.values()])
+        return sum([target[2] < ATTENDED for dedup in dedups for target in _pending(dedup).values()])
 
     def held(self, numbers: Iterable[int], start: bytes, ids_max: int) -> tuple[list[bytes], bytes | None]:
         """Returns up to ``ids_max`` encoded ids of primitives in which the live sessions with these
@@ -136,7 +136,7 @@ class Inspection:
         for number, slot, sequence in calls:
             session = self._sessions.alive.get(number)
             dedup = None if session is None else session.dedups.get(slot)
-            target = None if dedup is None else dedup.pending.get(sequence)
+            target = None if dedup is None else _pending(dedup).get(sequence)
             if target is not None:
                 yield target[1]
 
@@ -166,3 +166,10 @@ class Inspection:
         """Returns the type of a partition's primitive; 0 if the group does not have it."""
         instance = self._instances.find(target)
         return 0 if instance is None else instance.type
+
+
+def _pending(dedup: DeduplicationTable) -> dict[int, Target]:
+    """Returns a table's waiting commands, by sequence number. A moved slot's table is loaded on first use."""
+    if not dedup.is_loaded:
+        dedup.load_all()
+    return dedup.pending

@@ -77,7 +77,8 @@ class SelfDescription:
         return "" if self._node is None else self._node.clients.name_of(connection)
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """The usage of ``primitives`` in the groups that this node leads, for quotas."""
+        """Measures how much of their namespace's quotas some primitives use at this node. See
+        :meth:`Process.use_of` for the arguments and the result."""
         return UNCOUNTED if self._count is None else self._count(primitives, renew)
 
 

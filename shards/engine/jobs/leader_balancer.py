@@ -176,7 +176,7 @@ class LeaderBalancer:
 
     def _transfer_due(self, now_ms: int) -> None:
         """Hands a limited number of the groups that this node leads to their preferred leaders. The preferred
-        node must have been up for a while, and its replica must be nearly up to date."""
+        node must have been up for a while and have disk space, and its replica must be nearly up to date."""
         left = max(1, len(self._groups.all) // GROUPS_DIVISOR)
         settled_ms = now_ms - self._settings.balance_up_ms
         self._find_elsewhere()
@@ -187,7 +187,7 @@ class LeaderBalancer:
                 del self._elsewhere[group]
                 continue
             is_new = self._pass < self._elsewhere[group][1] + _KEPT_INTERVALS
-            if is_new or now_ms < self._paused_until_ms(group):
+            if is_new or now_ms < self._paused_until_ms(group) or preferred in self._disk.of_peers:
                 continue
             peer = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up_since.get(preferred)
             if peer is None or peer[1] > settled_ms or self._sends_snapshot_to(preferred):
@@ -264,11 +264,12 @@ class LeaderBalancer:
 
     def _successors(self, driver: GroupDriver) -> list[NodeId]:
         """Returns the connected nodes that have another voter of the group, in placement order. Nodes that
-        are drained or leaving the cluster come last."""
+        are drained or leaving the cluster come last. Nodes with full disks are left out: they would ignore
+        the transfer, and the group's writes would wait until it times out."""
         voters = driver.replica.membership.incoming
         nodes = [node for member, node in driver.leadership.nodes.items() if member in voters]
         peers = [node for node in nodes if node != self._node and node in self._working]
-        return sorted(peers, key=self._reluctance)
+        return sorted([node for node in peers if node not in self._disk.of_peers], key=self._reluctance)
 
     def _reluctance(self, node: NodeId) -> int:
         """Ranks a node as the target of a leadership transfer; lower is better. Returns 2 if it is leaving

@@ -173,13 +173,13 @@ class Backups:
         0 starts the download, unless it is already running.
 
         ``reply`` is called with the piece, perhaps in a later round, or with no bytes if the piece is
-        unknown. Returns False, without a reply, if too many downloads are running.
+        unknown. Returns False, without a reply, if too many downloads are running to start another.
         """
-        if not number and self._is_full:
-            return False
         key = driver.group, transfer
         known = self._transfers.get(key)
         if known is None and not number:
+            if key not in self._beginning and self._is_full:
+                return False
             self._beginning[key] = reply
             self._groups.touch(driver)
         elif known is not None and number == known.number:

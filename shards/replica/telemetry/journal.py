@@ -137,7 +137,12 @@ class Journal:
         for move in before.moves.values():
             if move.id not in state.moves:
                 self.add(
-                    now_ms, "moved", slots=len(move.slots), source=int(move.source), target=int(move.target)
+                    now_ms,
+                    "moved",
+                    slots=len(move.slots),
+                    source=int(move.source),
+                    target=int(move.target),
+                    abandoned=all(state.shard_map.group(slot) == move.source for slot in move.slots),
                 )
         self._compare_groups(now_ms, before, state)
         if before.level != state.level:

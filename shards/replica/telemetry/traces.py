@@ -19,6 +19,8 @@ CONTEXT_BYTES: Final = 25
 WAITING_MAX: Final = 4096
 """The most requests whose trace contexts are kept until they are served. Beyond this number the oldest is
 dropped; that request was most likely refused."""
+CONTEXTS_MAX: Final = 64
+"""The most trace contexts that are kept for one request. A batch has one for each of its traced calls."""
 _TRACE_ID_BYTES: Final = 16
 _NONE: Final[tuple[bytes, ...]] = ()
 
@@ -59,7 +61,7 @@ class Traces:
         """Stores distributed trace contexts for the request with the number ``request`` on ``connection``,
         until that request is served."""
         key = (connection, request)
-        self._waiting[key] = self._waiting.get(key, _NONE) + contexts
+        self._waiting[key] = (self._waiting.get(key, _NONE) + contexts)[:CONTEXTS_MAX]
         if len(self._waiting) > WAITING_MAX:
             del self._waiting[next(iter(self._waiting))]
 

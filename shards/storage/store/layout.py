@@ -1,4 +1,4 @@
-"""Keys and rows of the database. Every change needs a new ``FORMAT_VERSION`` (in ``directory.py``).
+"""Keys and rows of the database. A change that another release would misread needs a new feature level.
 
 There are three column families:
 

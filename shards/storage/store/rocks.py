@@ -485,8 +485,10 @@ class RocksStore:
                 cursor.release()
             self._handles.clear()
             self._notes.close()
-            self._close_database()
-            _THREADS.closed(self._directory.database)
+            try:
+                self._close_database()
+            finally:
+                _THREADS.closed(self._directory.database)
 
     def _close_database(self) -> None:
         """Closes every column family and the database, and raises the first error."""

@@ -56,9 +56,9 @@ def remove_if_empty(directory: Path) -> None:
 
 
 def stores_set_aside(data: Path) -> list[Path]:
-    """Returns the ``set-aside*`` subdirectories of a data directory. They keep unusable stores, or an
-    operator's files, that were moved out of a node's way instead of being deleted."""
-    return sorted(data.glob(f"{ASIDE}*"))
+    """Returns the ``set-aside*`` subdirectories of a data directory that keep unusable stores. Those that
+    keep an operator's files are left out."""
+    return sorted(path for path in data.glob(f"{ASIDE}*") if not path.name.endswith("-files"))
 
 
 def set_first_aside(data: Path) -> None:

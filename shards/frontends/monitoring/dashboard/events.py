@@ -98,6 +98,8 @@ def words(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
     if kind in ("move", "moved"):
         verb = "began to move" if kind == "move" else "moved"
         way = f"from group {event['source']} to group {event['target']}"
+        if event.get("abandoned"):
+            return "info", f"{_slots(event['slots'])} did not move {way}: the move was abandoned"
         return "info", f"{_slots(event['slots'])} {verb} {way}"
     if kind in ("groups added", "groups removed"):
         return "info", f"{_groups(event)} {'added' if kind == 'groups added' else 'removed'}"

@@ -384,6 +384,22 @@ def test_closing_a_session_closes_what_came_with_slots() -> None:
     assert applier.session_table.closing() == numbers
 
 
+def test_inspection_counts_the_calls_that_wait_in_a_moved_slot() -> None:
+    made = world()
+    made.activate(staged(made))
+    inspection = made.groups[1].applier.inspection
+    [number] = inspection.sessions_of(made.clients[2].session_id)
+    assert inspection.waiting(number) == 1
+
+
+def test_inspection_finds_the_primitive_of_a_call_that_waits_in_a_moved_slot() -> None:
+    made = world()
+    made.activate(staged(made))
+    inspection = made.groups[1].applier.inspection
+    [number] = inspection.sessions_of(made.clients[2].session_id)
+    assert len(list(inspection.awaited([(number, 0, 1)]))) == 1
+
+
 def test_malformed_steps_change_nothing() -> None:
     made = world()
     move = staged(made)

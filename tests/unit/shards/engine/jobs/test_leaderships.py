@@ -5,6 +5,7 @@ from __future__ import annotations
 from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.types import EntryKind, Membership
+from quorate.shards.replica.interfaces.surroundings import Shortage
 from tests.helpers.by_snapshot import GROUP, Engines
 
 
@@ -114,6 +115,28 @@ def test_a_stopping_node_does_not_wait_without_a_successor() -> None:
     engines.up[NodeId(1)].leaderships.leave()
     assert not engines.up[NodeId(1)].leaderships.is_leaving
     engines.run(100)
+
+
+def test_a_stopping_node_skips_a_successor_with_a_full_disk() -> None:
+    engines = settled()
+    engines.up[NodeId(2)].disk.shortage = Shortage.LOW
+    engines.run(500)
+    engines.up[NodeId(1)].leaderships.leave()
+    engines.run(200)
+    assert set(leading(engines).values()) == {3}
+
+
+def test_a_preferred_node_with_a_full_disk_is_offered_no_leadership_until_it_has_space() -> None:
+    engines = settled()
+    engines.up[NodeId(1)].disk.shortage = Shortage.LOW
+    engines.run(1500)
+    for _ in range(120):
+        engines.sleep(200)
+        assert leading(engines)[GROUP] != 1
+        assert not engines.leader.groups[GROUP].replica.is_handing_over
+    engines.up[NodeId(1)].disk.shortage = Shortage.NONE
+    engines.sleep(4000)
+    assert leading(engines)[GROUP] == 1
 
 
 def test_a_lagging_replica_gets_no_leadership() -> None:

@@ -15,14 +15,17 @@ import trio
 
 import quorate
 from quorate.ops.nodes.new_tokens import new_token
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.engine.health.verdict import reasons
 from quorate.shards.frontends.monitoring.dashboard import console
 from quorate.shards.frontends.monitoring.dashboard.blocking import Lasting, circles
 from quorate.shards.frontends.monitoring.dashboard.events import Feed
 from quorate.shards.frontends.monitoring.dashboard.load import Load, quantile
 from quorate.shards.frontends.monitoring.dashboard.pages import Pages
+from quorate.shards.replica.system.state import SlotMove
 from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import Journal
+from tests.helpers.by_snapshot import Engines
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import guard_each_wait
@@ -272,6 +275,19 @@ def test_a_full_disk_is_an_event_and_a_reason() -> None:
     ]
     node = {**NODE, "problems": [["disk", "it is full"]], "disk": {"free_bytes": 1, "size_bytes": 100}}
     assert [reason.text for reason in reasons("n1", [node])] == ["The disk of n1 is full."]
+
+
+@pytest.mark.parametrize(("source", "target", "verb"), [(2, 1, "moved"), (1, 2, "did not move")])
+def test_slots_count_as_moved_only_if_the_target_owns_them(source: int, target: int, verb: str) -> None:
+    engines = Engines()
+    engines.run(2000)
+    state = engines.leader.cluster  # Group 1 owns all slots.
+    assert state is not None
+    journal, feed = Journal(Counts(), 0), Feed()
+    journal.state_changed(1, state._replace(moves={1: SlotMove(1, GroupId(source), GroupId(target), (5, 6))}))
+    journal.state_changed(2, state)
+    feed.add(100, "n1", journal.describe(3, 0)["events"], {}, is_own=True)
+    assert f"2 slots {verb} from group {source} to group {target}" in list(feed.shown.values())[-1]["text"]
 
 
 def test_health_names_the_worst_first() -> None:

@@ -29,6 +29,7 @@ from quorate.bench.load.micro.steps import FakeNode
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.client.client import attach
+from quorate.router.session.connections import TRACES_A_FRAME_MAX
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.interfaces.effects import Effects
@@ -383,3 +384,9 @@ def test_a_node_says_which_setting_of_the_environment_it_cannot_follow(tmp_path:
     )
     assert done.returncode == 1
     assert "OTEL_TRACES_EXPORTER=jaeger: Quorate itself exports only to otlp, or to none" in done.stderr
+
+
+def test_a_request_keeps_only_as_many_contexts_as_a_client_sends_in_one_frame() -> None:
+    traces = Traces()
+    traces.announce(1, [[7, bytes(CONTEXT_BYTES)]] * (TRACES_A_FRAME_MAX + 5))
+    assert len(traces.pop(1, 7)) == TRACES_A_FRAME_MAX

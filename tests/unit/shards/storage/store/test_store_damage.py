@@ -13,7 +13,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoreDamaged, StoredReplica, StoreFailed
 from quorate.shards.storage.store.directory import StoreDirectory
-from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.rocks import _THREADS, RocksStore
 from quorate.shards.storage.store.verifying import verify
 from quorate.shards.storage.store.wal import WalBatch, check_wal, read_wal, wal_files
 
@@ -370,6 +370,7 @@ def test_damage_found_by_a_compaction_marks_the_store_at_the_close(data: Path) -
     store._families[0] = cast(Any, Part(store._families[0]))
     with pytest.raises(StoreDamaged, match="cannot be closed: Corruption: block checksum mismatch"):
         store.close()
+    assert directory.database not in _THREADS._open_stores, "a forked child could open no store"
     directory.close()
     assert "block checksum mismatch" in refused(data)
 
