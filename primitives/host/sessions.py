@@ -282,9 +282,10 @@ class SessionTable:
             moved.add(slot, dedup.session, session)
 
     def pass_row(self, slot: int, previous: Session, session: Session, incarnation: int) -> None:
-        """Transfers the deduplication table in a moved slot from the live session ``previous`` to
-        ``session``. All grants and waiting calls in that slot go with the table. ``incarnation`` is the
-        number by which the client refers to the table from now on, or 0 to hide the table from the client."""
+        """Transfers the deduplication table in a moved slot between two registrations of one client, from
+        ``previous`` to ``session``. All grants and waiting calls in that slot go with the table.
+        ``incarnation`` is the number by which the client's commands refer to the table from now on; with 0,
+        no command can use it."""
         self.moved[slot].remove(slot, previous)
         del previous.incarnations[slot]
         self.attach(session, previous.dedups.pop(slot), incarnation)

@@ -174,9 +174,9 @@ class Joins(SlotCommands):
             self._begin(pipeline)
 
     def lose_all(self) -> list[Call]:
-        """Gives up the client's grants and unanswered commands in all slots that have moved to this group and
-        are not yet covered by its registration here, because the session ends. Returns the remaining
-        commands, to be sent under the next registration."""
+        """Gives up the client's grants and sent commands in all slots that have moved to this group and
+        are not yet covered by its registration here, because the session ends. Returns the commands that
+        were still waiting, to be sent under the next registration."""
         return [call for slot in list(self._joins) for call in self._drop(slot).waiting.drain()]
 
     def leave(self) -> bool:

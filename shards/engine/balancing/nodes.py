@@ -190,8 +190,8 @@ class Candidates:
         is the node whose replica is being replaced, if any.
 
         Only the zones that give the group the best fault tolerance are considered. Within them, the order of
-        preference is: the node that leads all groups (``central``), the successor of ``without``, the zone
-        with the fewest replicas, the emptiest node.
+        preference is: the node that leads all groups (``central``), the node that was chosen to replace
+        ``without``, the zone with the fewest replicas, the emptiest node.
         """
         taken = barred(placed, uses, without)
         staying = [
