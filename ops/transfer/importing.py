@@ -53,7 +53,8 @@ class Import:
         digest = file.digest.copy()
         digest.update("\0".join(plan.name for plan in plans).encode())
         suffix = f".import-{digest.hexdigest()[:16]}"
-        # Rights go by prefix, so a user who may write the first primitive may write this map.
+        # A right for a prefix of the first primitive's name also covers this map, unless it is limited to
+        # another type. A user whose rights are for exact names needs one more for the map.
         prefix = plans[0].name.encode()[: NAME_BYTES_MAX - len(suffix)].decode(errors="ignore")
         self._checkpoints: Final = cluster.client.map(prefix + suffix, pinned=True)
         self.is_unfinished = False

@@ -198,6 +198,7 @@ class SessionTable:
         "_dirty_dedups",
         "_ended_counts",
         "_gone",
+        "_inherited",
         "_rows",
         "_sessions_max",
         "alive",
@@ -218,6 +219,8 @@ class SessionTable:
         """The sessions in slots that came from another group, by slot."""
         self._by_id: dict[bytes, Session] = {}
         """The live sessions that clients registered directly with this group, by session id."""
+        self._inherited: dict[bytes, list[Session]] = {}
+        """The live inherited sessions, by session id."""
         self._dirty: dict[int, Session] = {}
         self._dirty_dedups: list[DeduplicationTable] = []
         self._gone: list[int] = []
@@ -241,7 +244,9 @@ class SessionTable:
                     session.dedups[slot] = decode_dedup(rows, number, slot)
             if session.alive:
                 self.alive[number] = session
-                if not session.is_inherited:
+                if session.is_inherited:
+                    self._inherited.setdefault(session_id, []).append(session)
+                else:
                     self._by_id[session_id] = session
             else:
                 self.ending[number] = session
@@ -297,6 +302,8 @@ class SessionTable:
         arrived with slots from another group, and keeps the client's grants and deduplication tables in these
         slots until the client claims them or the lease expires."""
         session.is_inherited = True
+        if session.alive:
+            self._inherited.setdefault(session.id, []).append(session)
         (self.alive if session.alive else self.ending)[session.number] = session
         self._dirty[session.number] = session
 
@@ -391,10 +398,11 @@ class SessionTable:
     def of(self, session_id: bytes) -> list[Session]:
         """Returns all live sessions with this id. Besides the session that the client registered with this
         group, there can be sessions that arrived with slots from other groups."""
-        if self.moved:
-            return [session for session in self.alive.values() if session.id == session_id]
-        session = self._by_id.get(session_id)
-        return [] if session is None else [session]
+        own = self._by_id.get(session_id)
+        sessions = [] if own is None else [own]
+        if self.moved and session_id in self._inherited:
+            return sorted(sessions + self._inherited[session_id], key=lambda session: session.number)
+        return sessions
 
     def own(self, session_id: bytes) -> Session | None:
         """Returns the live session that a client registered here, or None."""
@@ -421,6 +429,10 @@ class SessionTable:
         number = session.number
         session.alive = False
         del self.alive[number]
+        if session.is_inherited:
+            self._inherited[session.id].remove(session)
+            if not self._inherited[session.id]:
+                del self._inherited[session.id]
         self.ending[number] = session
         self._dirty[number] = session
         for slot in session.incarnations:

@@ -346,7 +346,7 @@ class NodeStatus(Counters):
     without_user: NotRequired[dict[str, int]]
     """By address, the connections that access control would refuse."""
     unknown_names: NotRequired[dict[str, int]]
-    """The same connections, by the name in their certificate."""
+    """The same connections, by the name in their certificate if that is no user's name."""
     without_user_left_out: NotRequired[int]
     """Addresses that ``without_user`` does not list."""
     unknown_names_left_out: NotRequired[int]

@@ -617,7 +617,7 @@ class Engine:
                 self._on_state(self.cluster)
             self.journal.state_changed(now_ms, self.cluster)
         self._retime()
-        self._serving.access.refresh()
+        self._serving.access.refresh(now_ms)
         self._replicas.state_changed(now_ms)
         self._elections.state_changed(self.cluster)
         self._jobs.members.state_changed(self.placement.changed)
@@ -680,9 +680,9 @@ class Engine:
             return 0
         if self._ticks.are_new:
             drivers = self.local_groups.awake.values()
+            is_idle = not self.watches.streams and self._elections.is_idle and self._serving.access.is_idle
             self._ticks.plan_sleep(
-                is_idle=not self.watches.streams and self._elections.is_idle and _are_idle(now_ms, drivers),
-                leads=any(driver.leads for driver in drivers),
+                is_idle=is_idle and _are_idle(now_ms, drivers), leads=any(driver.leads for driver in drivers)
             )
         elif self._ticks.is_sleeping and not _are_idle(now_ms, active.values()):
             self._ticks.end_sleep()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from quorate.router.wire.status import Counters
@@ -73,6 +74,7 @@ class Serving:
             snapshots=snapshots.describe,
             differing=jobs.replica_comparisons.differing,
             is_ready=is_ready,
+            wall_s=process.wall_s,
         )
         self._admin: Final[Administration] = self._create_admin(
             routing=routing, snapshots=snapshots, jobs=jobs, journal=journal, process=process, status=status
@@ -125,7 +127,7 @@ class Serving:
             touch=groups.touch,
             outbox=outbox,
             read_backup=snapshots.backups.ask,
-            wait=under_way.wait,
+            wait=partial(under_way.wait, operation="session-end"),
             reply=under_way.reply,
         )
         of_cluster = ClusterAdministration(
@@ -182,7 +184,7 @@ class Serving:
     def tick(self, now_ms: int) -> None:
         """Times out administrators' requests, and applies changed rights to connections."""
         self._admin.tick(now_ms)
-        self.access.tick()
+        self.access.tick(now_ms)
 
     def opened(self, connection: int, caller: Caller) -> None:
         """A client has completed its handshake."""

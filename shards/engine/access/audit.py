@@ -37,6 +37,9 @@ class Caller(NamedTuple):
     uses_tls: bool = False
     """Whether the connection uses TLS. Set only in the Caller that is derived from the connection itself, not
     in a Caller that is derived from a token."""
+    has_bad_token: bool = False
+    """Whether the caller presented an invalid token beside its certificate. Once access control is on, such a
+    caller cannot connect."""
 
 
 UNKNOWN_CALLER: Final = Caller("unknown")

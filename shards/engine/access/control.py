@@ -119,7 +119,9 @@ class AccessControl:
         self._closed_a_tick = CLOSED_A_TICK_MIN
         """How many connections to close in each tick. It does not decrease until the queue is empty, because
         closing a fixed fraction of the remainder would get slower and slower."""
-        self._holds: Final = HoldChecks(context.cluster, self._subjects, ask, self._holding_denied)
+        self._holds: Final = HoldChecks(
+            context.cluster, self._groups, self._subjects, ask, self._holding_denied
+        )
         self._withdrawn: Final[set[tuple[int, int]]] = set()
         """The (node, connection) pairs whose requests are to be dropped from this node's queues."""
         self._last_peers: dict[NodeId, bytes] = {}
@@ -127,11 +129,12 @@ class AccessControl:
 
     # --- Connections --------------------------------------------------------------------------------
 
-    def refresh(self) -> None:
+    def refresh(self, now_ms: int) -> None:
         """Updates the rights of all connections, if the cluster's access settings have changed."""
         cluster = self._cluster.state
         if cluster is None or cluster.access is self._access:
             return
+        self._holds.note_losses(now_ms, self._access, cluster.access)
         self._access = cluster.access
         if not self._access.is_on:
             self._closing.clear()
@@ -212,7 +215,12 @@ class AccessControl:
                     self._touch(driver)
             withdrawn.clear()
 
-    def tick(self) -> None:
+    @property
+    def is_idle(self) -> bool:
+        """Whether :meth:`tick` has nothing to do, so that the node may sleep through ticks."""
+        return not self._closing and self._holds.is_idle
+
+    def tick(self, now_ms: int) -> None:
         """Closes some of the connections that have lost rights. Also starts the queued background checks that
         end a session if it has a grant, such as a lock, in a primitive that its user may not write."""
         self._drop_withdrawn()
@@ -222,7 +230,7 @@ class AccessControl:
             self._outbox.close(closing.popleft())
         if not closing:
             self._closed_a_tick = CLOSED_A_TICK_MIN
-        self._holds.tick()
+        self._holds.tick(now_ms)
 
     # --- Requests to groups -------------------------------------------------------------------------
 
@@ -338,8 +346,8 @@ class AccessControl:
         """Returns whether to serve a keepalive.
 
         A user must not keep locks or other grants in primitives that the user may not write. If the session
-        is due for a background check of that rule, the check is queued. Returns False only if the queue is
-        full.
+        is due for a background check of that rule, the check is queued. ``holds.py`` says when a renewal is
+        refused until that check has passed.
         """
         return self._holds.admit(guard, group, session_id)
 
@@ -348,12 +356,12 @@ class AccessControl:
         group, or JOIN, which continues it in a slot that has moved.
 
         A user must not keep locks or other grants in primitives that the user may not write. If the session
-        is due for a background check of that rule, the check is queued. If the queue is full, this method
-        answers the client with the error OVERLOADED, and returns False.
+        is due for a background check of that rule, the check is queued. If the record must wait for the
+        check, this method answers the client with the error OVERLOADED, and returns False.
         """
         if self._holds.admit(guard, group, record[SESSION_ID_AT:SESSION_ID_END]):
             return True
-        self._answer(origin, Code.OVERLOADED, f"too many sessions of {guard.caller.user} wait for a check")
+        self._answer(origin, Code.OVERLOADED, f"a session of {guard.caller.user} waits for a check of rights")
         return False
 
     def _holding_denied(self, guard: Guard, subject: Subject) -> None:

@@ -64,9 +64,9 @@ class Guard:
         self.rights: Final[dict[bytes, int]] = {}
         """A cache of the connection's right for each recently used primitive, by primitive id."""
         self.leases: Final[dict[tuple[int, bytes], int]] = {}
-        """For each (group, session id) that this connection keeps alive: the shard map's version when the
-        node last queued a check that the user may write the primitives, such as locks, that the session
-        holds. See ``holds.py``."""
+        """For each (group, session id) that this connection keeps alive: the shard map's version for which
+        the session last passed a check that the user may write the primitives, such as locks, that it holds.
+        See ``holds.py``."""
 
     def remember(self, id: bytes, right: int) -> None:
         """Caches the right for a primitive, so that later requests take the fast path in :meth:`permits`."""

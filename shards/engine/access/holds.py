@@ -6,35 +6,62 @@ reported here: KEEPALIVE, REGISTER and JOIN. The first such request on a connect
 the first after a lost right, and the first after a new shard map, since slots that move bring holds with
 them. A session that gets no such request expires by itself.
 
-A client cannot evade a check: the check continues when the connection closes, covers any number of holds, and
-waits in a bounded queue that no other user shares.
+A check asks the group's leader. It continues when the connection closes, covers any number of holds, and is
+repeated if it fails. But it can take long: a user can queue thousands, and a leader can be silent. Allowing
+all renewals meanwhile would let a user keep a forbidden lock. Refusing them all would cost innocent clients
+their locks. So while a check is pending, the first of these rules that applies decides each renewal:
+
+1. If the user has lost no right lately, and the check is younger than ``GRACE_MS``, allow it.
+2. If this node's own replica can tell whether the holds are permitted, follow it. That needs no queue and no
+   leader, and is the usual case, since clients renew at the group's leader. The replica may be stale, so it
+   never ends a session or completes a check.
+3. If the user has lost no right lately, allow it. Also allow it if the session has passed a check on this
+   connection since the loss, and only the shard map is new.
+4. Allow it only for ``GRACE_MS``, and only if the user's queue was short. So a flood gains no time.
+
+A reconnect finds the same pending check, so it does not restart the grace. A restarted node does not know of
+earlier losses, and relies on rule 2.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.codec import decode_value
-from quorate.shards.engine.access.audit import UNKNOWN_CALLER
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX
+from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
+from quorate.shards.engine.access.check_queue import CheckQueue
 from quorate.shards.engine.access.guard import Guard, Subject
 from quorate.shards.engine.access.standing import grants_of
 from quorate.shards.engine.access.subjects import Subjects, Waiting
-from quorate.shards.replica.system.access import Right, right_for
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.system.access import NO_ACCESS, Access, Grant, Right, right_for
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
 CHECKED_A_TICK: Final = 100
 """The maximum number of checks that start in one tick."""
 QUEUED_MAX: Final = 50_000
-"""The maximum number of queued checks for each user, and of checks that a connection remembers."""
+"""The maximum number of pending checks for each user, and of checks that a connection remembers."""
 HOLDS_A_PAGE: Final = 1000
 """The number of primitive ids in a full answer to ``session-holds``. Never lower it: an answer with fewer ids
 counts as complete, also between nodes of different releases."""
 LOOKUPS_MAX: Final = 32
 """The maximum number of ids that one check looks up at the same time."""
+GRACE_MS: Final = 5000
+"""How long a session may be renewed on trust while its check is pending. It covers a leader election."""
+SHORT_QUEUE: Final = 500
+"""A user's queue for a group is short below this many checks, which take less than a second."""
+RETRY_MS: Final = 200
+"""The interval at which failed checks are queued again."""
+ABANDONED_MS: Final = 60_000
+"""A failed check is dropped if its session was not renewed for this long, unless its user has lost a right
+lately. Otherwise the checks of departed clients would fill the queue while a group is down."""
+CHECK_OPERATIONS: Final = frozenset(("session-holds", "session-end"))
+"""The admin operations that checks use. Any user can cause them, so they have limits of their own."""
 
 Ask = Callable[[str, list[Any], Callable[[int, bytes], object]], object]
 """Sends an admin request of this node itself to a group's leader."""
@@ -44,24 +71,41 @@ class _Check:
     """A check in progress of one session in one group: may its user write every primitive in which the
     session holds or awaits a grant, such as a lock?"""
 
-    __slots__ = ("following", "group", "guard", "ids", "is_over", "lookups", "session_id")
-
-    def __init__(self, guard: Guard, group: int, session_id: bytes) -> None:
-        self.guard: Final = guard
+    def __init__(self, guard: Guard, group: int, session_id: bytes, now_ms: int, *, has_grace: bool) -> None:
+        self.guard = guard
+        """The connection that last asked to renew the session."""
         self.group: Final = group
         self.session_id: Final = session_id
+        self.created_ms: Final = now_ms
+        self.renewed_ms = now_ms
+        """When a client last asked to renew the session."""
+        self.has_grace: Final = has_grace
+        """Whether the user's queue was short when this check joined it."""
+        self.local_verdict: bool | None = None
+        """Whether the holds are permitted according to this node's replica; None if it cannot tell."""
+        self.local_basis: tuple[int, tuple[Grant, ...]] | None = None
+        """The shard map's version and the user's grants for which ``local_verdict`` was computed."""
+        self.is_denied = False
+        """Whether the leader has listed a forbidden hold. If so, the session is not renewed."""
+
+
+class _Attempt:
+    """One run of a check, from its first request to the leader until it passes, fails or ends the session."""
+
+    def __init__(self, check: _Check, map_version: int, grants: tuple[Grant, ...]) -> None:
+        self.check: Final = check
+        self.map_version: Final = map_version
+        self.grants: Final = grants
+        """The user's grants when the attempt began."""
         self.ids: list[bytes] = []
         """The primitive ids in the current page of holds that are not checked yet."""
         self.following: bytes | None = None
         """Where the next page begins; None after the last one."""
         self.lookups = 0
         """The number of id lookups in progress."""
+        self.has_gaps = False
+        """Whether the lookup of an id has failed, so that the attempt cannot pass."""
         self.is_over = False
-
-    def repeat(self) -> None:
-        """Forgets that the user's rights to the session's locks and other grants were checked. So the check
-        runs again when the connection next renews the session."""
-        self.guard.leases.pop((self.group, self.session_id), None)
 
 
 class HoldChecks:
@@ -69,111 +113,226 @@ class HoldChecks:
     primitive that its user may not write."""
 
     def __init__(
-        self, cluster: KnownCluster, subjects: Subjects, ask: Ask, denied: Callable[[Guard, Subject], object]
+        self,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        subjects: Subjects,
+        ask: Ask,
+        denied: Callable[[Guard, Subject], object],
     ) -> None:
         """``subjects`` resolves primitives' ids to names, and ``ask`` sends an admin request to a group's
         leader. If a session is ended because it holds a primitive, such as a lock, that its user may not
         write, ``denied`` is called with the connection's rights and that primitive."""
         self._cluster: Final = cluster
+        self._groups: Final = groups
         self._subjects: Final = subjects
         self._ask: Final = ask
         self._denied: Final = denied
-        self._queued: Final[dict[str, deque[_Check]]] = {}
-        """The queued checks of each user. Users take turns, in the order of this dict."""
+        self._pending: Final[dict[str, dict[tuple[int, bytes], _Check]]] = {}
+        """The checks that are queued, running or failed: by user, and then by group and session id."""
+        self._queue: Final = CheckQueue()
+        self._failed: Final[list[_Check]] = []
+        self._retry_at_ms = 0
+        self._strict_until_ms: dict[str, int] = {}
+        """For each user that has lost a right: by when all its sessions of that time have had to renew."""
+        self._now_ms = 0
         self._node_guard: Final = Guard(-1, UNKNOWN_CALLER)
         """A guard that never closes, so that lookups continue after the client has disconnected."""
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no check is pending."""
+        return not self._pending
+
+    def note_losses(self, now_ms: int, before: Access, after: Access) -> None:
+        """Records which users have lost a right, whether or not they are connected to this node."""
+        if (before.is_on, before.users, before.roles) == (after.is_on, after.users, after.roles):
+            return
+        self._strict_until_ms = {user: at for user, at in self._strict_until_ms.items() if at > now_ms}
+        if after.is_on:
+            for user in before.users:
+                caller = Caller("", user)
+                if not set(grants_of(before, caller)) <= set(grants_of(after, caller)):
+                    self._strict_until_ms[user] = now_ms + SESSION_TIMEOUT_MS_MAX
+
+    def _has_lost_lately(self, user: str) -> bool:
+        return self._now_ms < self._strict_until_ms.get(user, 0)
+
+    def _map_version(self) -> int:
+        shard_map = self._cluster.shard_map
+        return 0 if shard_map is None else shard_map.version
+
+    def _access(self) -> Access:
+        state = self._cluster.state
+        return NO_ACCESS if state is None else state.access
+
+    # --- Renewals -----------------------------------------------------------------------------------
+
     def admit(self, guard: Guard, group: int, session_id: bytes) -> bool:
-        """Returns whether a request may prolong a session, and queues a check that the user may write the
-        primitives, such as locks, that the session holds.
-
-        The check is needed once for each connection, and again after a lost right or a new shard map. Returns
-        False only if the user's queue of checks is full.
-        """
-        shard_map, lease = self._cluster.shard_map, (group, session_id)
-        version = 0 if shard_map is None else shard_map.version
-        if guard.is_unrestricted or guard.leases.get(lease) == version:
+        """Returns whether a request may prolong the session. If due, queues a check that the user may write
+        the primitives, such as locks, that the session holds."""
+        lease = group, session_id
+        if guard.is_unrestricted or guard.leases.get(lease) == self._map_version():
             return True
-        queued = self._queued.setdefault(guard.caller.user, deque())
-        if len(queued) >= QUEUED_MAX:
+        shard_map, user = self._cluster.shard_map, guard.caller.user
+        if shard_map is not None and group not in shard_map.groups and group not in self._groups:
+            return True  # The request cannot be routed, so it prolongs nothing.
+        pending = self._pending.setdefault(user, {})
+        check = pending.get(lease)
+        if check is not None:
+            check.guard, check.renewed_ms = guard, self._now_ms
+            return self._may_renew(check)
+        if len(pending) >= QUEUED_MAX:
             return False
-        if len(guard.leases) >= QUEUED_MAX:
-            guard.leases.clear()
-        guard.leases[lease] = version
-        queued.append(_Check(guard, group, session_id))
-        return True
+        has_grace = self._queue.length(group, user) < SHORT_QUEUE
+        check = pending[lease] = _Check(guard, group, session_id, self._now_ms, has_grace=has_grace)
+        may_renew = self._may_renew(check)
+        self._enqueue(check)
+        return may_renew
 
-    def tick(self) -> None:
-        """Starts up to ``CHECKED_A_TICK`` queued checks that a user may write the primitives, such as locks,
-        that the user's session holds. Each user has a queue, and the queues take turns."""
-        for _ in range(CHECKED_A_TICK):
-            if not self._queued:
-                return
-            user = next(iter(self._queued))
-            queued = self._queued.pop(user)
-            check = queued.popleft()
-            if queued:
-                self._queued[user] = queued
-            self._ask("session-holds", [check.group, check.session_id], partial(self._listed, check))
+    def _may_renew(self, check: _Check) -> bool:
+        """Decides a renewal while its check is pending, by the rules in the module's docstring."""
+        if check.is_denied:
+            return False
+        guard = check.guard
+        has_lost = self._has_lost_lately(guard.caller.user)
+        is_young = self._now_ms < check.created_ms + GRACE_MS
+        if is_young and not has_lost:
+            return True
+        basis = self._map_version(), guard.grants
+        if check.local_basis != basis:
+            check.local_basis, check.local_verdict = basis, self._judge_locally(check)
+        if check.local_verdict is not None:
+            return check.local_verdict
+        if not has_lost or (check.group, check.session_id) in guard.leases:
+            return True
+        return is_young and check.has_grace
 
-    def _listed(self, check: _Check, code: int, value: bytes) -> None:
+    def _judge_locally(self, check: _Check) -> bool | None:
+        """Returns whether the user may write all that the session holds, according to this node's replica.
+        Returns None without a working replica, or if the answer needs a lookup or a second page."""
+        driver = self._groups.get(GroupId(check.group))
+        if driver is None or driver.is_sidelined or not driver.replica.is_voter:
+            return None
+        sessions = driver.applier.session_table.of(check.session_id)
+        numbers = [session.number for session in sessions if not session.closing]
+        ids, following = driver.applier.inspection.held(numbers, b"", HOLDS_A_PAGE)
+        is_complete = following is None
+        for id in ids:
+            subject = self._subjects.find(id)
+            if subject is None:
+                is_complete = False
+            elif check.guard.right_for(subject) < Right.WRITE:
+                return False
+        return True if is_complete else None
+
+    # --- Checks -------------------------------------------------------------------------------------
+
+    def tick(self, now_ms: int) -> None:
+        """Queues failed checks again, and starts up to ``CHECKED_A_TICK`` checks."""
+        self._now_ms = now_ms
+        if not self._pending:
+            return
+        if now_ms >= self._retry_at_ms:
+            self._retry_at_ms = now_ms + RETRY_MS
+            for check in self._failed:
+                self._enqueue(check)
+            self._failed.clear()
+        self._queue.start(CHECKED_A_TICK)
+
+    def _enqueue(self, check: _Check) -> None:
+        is_urgent = check.is_denied or check.local_verdict is False
+        self._queue.add(
+            check.group, check.guard.caller.user, partial(self._start, check), is_urgent=is_urgent
+        )
+
+    def _start(self, check: _Check) -> None:
+        attempt = _Attempt(check, self._map_version(), grants_of(self._access(), check.guard.caller))
+        self._ask("session-holds", [check.group, check.session_id], partial(self._listed, attempt))
+
+    def _finish(self, check: _Check, *, has_failed: bool) -> None:
+        """Ends the running attempt of a check. Keeps a failed check for a retry, and forgets any other."""
+        self._queue.finished(check.group)
+        user = check.guard.caller.user
+        if has_failed and (self._now_ms < check.renewed_ms + ABANDONED_MS or self._has_lost_lately(user)):
+            self._failed.append(check)
+            return
+        del self._pending[user][check.group, check.session_id]
+        if not self._pending[user]:
+            del self._pending[user]
+
+    def _listed(self, attempt: _Attempt, code: int, value: bytes) -> None:
         """Handles the leader's first list of the primitives that a session holds or waits for. The list was
         requested without a cursor, because older leaders do not support paging. If it may be incomplete, the
         check then reads it in pages."""
         if code != Code.OK:
-            check.repeat()
+            self._finish(attempt.check, has_failed=True)
             return
-        check.ids = decode_value(value)
-        check.following = b"" if len(check.ids) >= HOLDS_A_PAGE else None
-        self._proceed(check)
+        attempt.ids = decode_value(value)
+        attempt.following = b"" if len(attempt.ids) >= HOLDS_A_PAGE else None
+        self._proceed(attempt)
 
-    def _paged(self, check: _Check, code: int, value: bytes) -> None:
+    def _paged(self, attempt: _Attempt, code: int, value: bytes) -> None:
         if code != Code.OK:
-            check.repeat()
+            self._finish(attempt.check, has_failed=True)
             return
-        check.ids, check.following = decode_value(value)
-        self._proceed(check)
+        attempt.ids, attempt.following = decode_value(value)
+        self._proceed(attempt)
 
-    def _proceed(self, check: _Check) -> None:
+    def _proceed(self, attempt: _Attempt) -> None:
         """Continues a check that the user may write every primitive, such as a lock, that a session holds.
         The group's leader lists these primitives in pages: this checks the current page, and then requests
-        the next."""
+        the next or finishes the attempt."""
         unknown: list[bytes] = []
-        while check.ids and len(unknown) < LOOKUPS_MAX and not check.is_over:
-            id = check.ids.pop()
-            if not self._judge(check, id):
+        while attempt.ids and len(unknown) < LOOKUPS_MAX and not attempt.is_over:
+            id = attempt.ids.pop()
+            if not self._judge(attempt, id):
                 unknown.append(id)
-        if check.is_over:
+        if attempt.is_over:
             return
-        check.lookups = len(unknown)
-        for id in unknown:
-            looked_up = partial(self._looked_up, check, id)
-            self._subjects.look_up(id, Waiting(self._node_guard, partial(looked_up, Code.OK, ""), looked_up))
-        if not unknown and check.following is not None:
-            asked = [check.group, check.session_id, check.following]
-            self._ask("session-holds", asked, partial(self._paged, check))
+        check, guard = attempt.check, attempt.check.guard
+        if unknown:
+            attempt.lookups = len(unknown)
+            for id in unknown:
+                looked_up = partial(self._looked_up, attempt, id)
+                waiting = Waiting(self._node_guard, partial(looked_up, Code.OK, ""), looked_up)
+                self._subjects.look_up(id, waiting)
+        elif attempt.following is not None:
+            asked = [check.group, check.session_id, attempt.following]
+            self._ask("session-holds", asked, partial(self._paged, attempt))
+        elif attempt.has_gaps or attempt.grants != grants_of(self._access(), guard.caller):
+            self._finish(check, has_failed=True)
+        else:
+            if len(guard.leases) >= QUEUED_MAX:
+                guard.leases.clear()
+            guard.leases[check.group, check.session_id] = attempt.map_version
+            self._finish(check, has_failed=False)
 
-    def _looked_up(self, check: _Check, id: bytes, code: int, text: str) -> None:
-        if code == Code.OK:
-            self._judge(check, id)
-        elif code != Code.UNKNOWN_PRIMITIVE:  # An unknown primitive was deleted meanwhile.
-            check.repeat()
-        check.lookups -= 1
-        if not check.lookups:
-            self._proceed(check)
+    def _looked_up(self, attempt: _Attempt, id: bytes, code: int, text: str) -> None:
+        is_deleted = code == Code.UNKNOWN_PRIMITIVE
+        if not attempt.is_over and not is_deleted and not self._judge(attempt, id):
+            attempt.has_gaps = True
+        attempt.lookups -= 1
+        if not attempt.lookups:
+            self._proceed(attempt)
 
-    def _judge(self, check: _Check, id: bytes) -> bool:
-        """Ends the session that ``check`` examines, unless its user may write the primitive ``id``, in which
-        the session holds or awaits a grant. Returns False, and does nothing, if the primitive's name must be
-        looked up first."""
-        subject, cluster, caller = self._subjects.find(id), self._cluster.state, check.guard.caller
+    def _judge(self, attempt: _Attempt, id: bytes) -> bool:
+        """Ends the checked session unless its user may write the primitive ``id``. Returns False, and does
+        nothing, if the primitive's name must be looked up first."""
+        subject, access, check = self._subjects.find(id), self._access(), attempt.check
         if subject is None:
             return False
-        if cluster is None or caller.user not in cluster.access.users:
+        if check.guard.caller.user not in access.users:
             # A removed user cannot renew the session, and the client may continue it as another user.
-            check.is_over = True
-        elif not check.is_over and right_for(grants_of(cluster.access, caller), *subject) < Right.WRITE:
-            check.is_over = True
-            self._ask("session-end", [check.group, check.session_id], lambda code, value: check.repeat())
-            self._denied(check.guard, subject)
+            attempt.is_over = True
+            self._finish(check, has_failed=False)
+        elif right_for(grants_of(access, check.guard.caller), *subject) < Right.WRITE:
+            attempt.is_over = True
+            self._ask("session-end", [check.group, check.session_id], partial(self._ended, check))
+            if not check.is_denied:
+                check.is_denied = True
+                self._denied(check.guard, subject)
         return True
+
+    def _ended(self, check: _Check, code: int, value: bytes) -> None:
+        self._finish(check, has_failed=code != Code.OK)

@@ -41,6 +41,7 @@ from quorate.router.wire.frames import FrameKind, malformed
 from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
 from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
+from quorate.shards.engine.access.holds import CHECK_OPERATIONS
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.drain_admin import check_transfer
 from quorate.shards.engine.admin.group_admin import GroupAdministration
@@ -54,6 +55,8 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 
 REQUESTS_A_TICK_MAX: Final = 200
 """The maximum number of admin requests that a node accepts between two ticks."""
+CHECKS_A_TICK_MAX: Final = 1000
+"""The separate maximum for ``CHECK_OPERATIONS``, so that they cannot crowd out other requests."""
 _CHECKED: Final = encode_answer(Code.OK, 0)
 _AT_ONCE: Final = frozenset(("group", "group-transfer"))
 """Operations that skip the ReadIndex round. They concern only the leader's own replica, and are useful while
@@ -66,6 +69,7 @@ class Administration:
     __slots__ = (
         "_audit",
         "_changes",
+        "_checks_taken",
         "_cluster",
         "_connected",
         "_groups",
@@ -116,7 +120,9 @@ class Administration:
         """The numbers of requests that wait for their turn to change the cluster."""
         self._now_ms = 0
         self._taken = 0
-        """The number of requests received since the last tick."""
+        """The number of requests received since the last tick, other than ``CHECK_OPERATIONS``."""
+        self._checks_taken = 0
+        """The number of ``CHECK_OPERATIONS`` received since the last tick."""
 
     # --- Input --------------------------------------------------------------------------------------
 
@@ -132,7 +138,7 @@ class Administration:
         try:
             if denial is not None:
                 raise Refusal(denial, Code.DENIED)
-            self._count()
+            self._count(operation)
             if operation in self._observation.of_this_node:
                 self._under_way.reply(origin, self._observation.of_this_node[operation]())
             elif operation in self._observation.of_nodes:
@@ -164,7 +170,7 @@ class Administration:
         request, operation, group, *arguments = asked
         origin = Origin(node, 0, request)
         try:
-            self._count()
+            self._count(operation)
             if operation in self._observation.of_nodes:
                 self._run_here(origin, operation, arguments)
                 return
@@ -222,13 +228,18 @@ class Administration:
     def tick(self, now_ms: int) -> None:
         """Fails requests that had no answer in time."""
         self._now_ms = now_ms
-        self._taken = 0
+        self._taken = self._checks_taken = 0
         self._under_way.tick(now_ms)
         self._run_changes()
 
-    def _count(self) -> None:
-        self._taken += 1
-        if self._taken > REQUESTS_A_TICK_MAX:
+    def _count(self, operation: str) -> None:
+        if operation in CHECK_OPERATIONS:
+            self._checks_taken += 1
+            is_over_limit = self._checks_taken > CHECKS_A_TICK_MAX
+        else:
+            self._taken += 1
+            is_over_limit = self._taken > REQUESTS_A_TICK_MAX
+        if is_over_limit:
             raise Refusal("too many administrative requests at once", Code.OVERLOADED)
 
     # --- Requests about a node ----------------------------------------------------------------------
@@ -289,7 +300,7 @@ class Administration:
             self._run_now(origin, driver, operation, arguments)
             return
         asked = driver.group, operation, arguments
-        number = self._under_way.wait(self._now_ms, origin, changes=0, asked=asked)
+        number = self._under_way.wait(self._now_ms, origin, operation=operation, changes=0, asked=asked)
         self._of_cluster.prepare(operation)
         driver.reads.check_state(Origin(self._node, NodePart.ADMIN, number))
         self._groups.touch(driver)

@@ -16,6 +16,7 @@ from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX
 from quorate.primitives.wire.records import decode_answer
 from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.engine.access.control import READ_ONLY
+from quorate.shards.engine.access.holds import CHECK_OPERATIONS
 from quorate.shards.engine.admin.outcome import Refusal
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import Origin, SendToPeer
@@ -25,6 +26,8 @@ from quorate.shards.replica.messages.wire import SectionKind, section
 WAIT_MS: Final = 5000
 UNDER_WAY_MAX: Final = 256
 """The maximum number of pending admin requests at a node."""
+CHECKS_UNDER_WAY_MAX: Final = 4096
+"""The separate maximum for pending ``CHECK_OPERATIONS``, so that they cannot crowd out other requests."""
 NAME_CHARS_SHOWN: Final = 40
 TEXT_CHARS_MAX: Final = 1000
 """The error text in another node's reply is truncated to this length."""
@@ -81,6 +84,7 @@ class UnderWay:
     __slots__ = (
         "_alarm",
         "_audited",
+        "_checks",
         "_next",
         "_node",
         "_own",
@@ -109,6 +113,8 @@ class UnderWay:
         self._own: dict[int, Callable[[int, bytes], object]] = {}
         """The callbacks for the replies to this node's own requests, by number."""
         self._waiting: dict[int, Waiting] = {}
+        self._checks: Final[set[int]] = set()
+        """The numbers of the pending requests whose operation is in ``CHECK_OPERATIONS``."""
         # Numbers differ from boot to boot: a late reply to a request of the previous boot must match none.
         self._next = int.from_bytes(boot_id[:4], "big") << 24
 
@@ -127,6 +133,7 @@ class UnderWay:
         origin: Origin,
         value: bytes = b"",
         *,
+        operation: str = "",
         changes: int = 1,
         asked: tuple[GroupId, str, list[Any]] | None = None,
     ) -> int:
@@ -135,11 +142,15 @@ class UnderWay:
 
         ``value`` is the encoded reply to send once the request's records are applied. ``changes`` is how many
         records it may log; with 0, a timeout means that nothing has changed. ``asked`` is the (group,
-        operation, arguments) of a request that has yet to run.
+        operation, arguments) of a request that has yet to run. ``operation`` selects the limit that applies.
         """
-        if len(self._waiting) >= UNDER_WAY_MAX:
+        is_check, checks = operation in CHECK_OPERATIONS, len(self._checks)
+        is_full = checks >= CHECKS_UNDER_WAY_MAX if is_check else len(self._waiting) - checks >= UNDER_WAY_MAX
+        if is_full:
             raise Refusal("too many administrative requests are under way", Code.OVERLOADED)
         self._next += 1
+        if is_check:
+            self._checks.add(self._next)
         self._waiting[self._next] = Waiting(origin, now_ms + WAIT_MS, value, changes, asked)
         return self._next
 
@@ -149,6 +160,7 @@ class UnderWay:
 
     def take(self, number: int) -> Waiting | None:
         """Removes and returns the pending request with this number; None if it has timed out."""
+        self._checks.discard(number)
         return self._waiting.pop(number, None)
 
     def forward(
@@ -157,11 +169,11 @@ class UnderWay:
         """Forwards an admin request to the first of ``nodes``. If that node replies that it does not lead the
         group, the next is tried. Raises :class:`Refusal` if the request is too large, or too many are
         pending."""
-        number = self.wait(now_ms, origin, changes=int(operation not in READ_ONLY))
+        number = self.wait(now_ms, origin, operation=operation, changes=int(operation not in READ_ONLY))
         try:
             asked = pack([number, operation, *arguments])
         except TooLarge as error:
-            del self._waiting[number]
+            self.take(number)
             raise Refusal(str(error)) from None
         waiting = self._waiting[number]
         waiting.section, waiting.untried = section(SectionKind.ADMIN, asked), nodes[1:]
@@ -171,6 +183,7 @@ class UnderWay:
         """Fails requests that had no answer in time."""
         for number in [number for number, request in self._waiting.items() if now_ms >= request.deadline_ms]:
             waiting = self._waiting.pop(number)
+            self._checks.discard(number)
             code, text = (Code.LOST, UNKNOWN) if waiting.changes else (Code.UNAVAILABLE, UNANSWERED)
             self._send(waiting.origin, code, text, b"")
 
@@ -225,10 +238,10 @@ class UnderWay:
         elif (code, text) == (Code.TOO_LARGE, IN_PIECES):
             whole = b"".join(waiting.pieces)
             if value == pack([len(whole)]):  # Else a piece was lost, and the request's time will run out.
-                del self._waiting[number]
+                self.take(number)
                 self._send(waiting.origin, Code.OK, "", whole)
         else:
-            del self._waiting[number]
+            self.take(number)
             self._send(waiting.origin, code, text[:TEXT_CHARS_MAX], value)
 
     def _send(self, origin: Origin, code: int, text: str, value: bytes) -> None:

@@ -53,6 +53,7 @@ class Status:
         "_levels",
         "_node",
         "_snapshots",
+        "_wall_s",
     )
 
     def __init__(
@@ -68,6 +69,7 @@ class Status:
         snapshots: Callable[[GroupId], list[Transfer]],
         differing: Callable[[], list[DifferingGroup]],
         is_ready: Callable[[], bool],
+        wall_s: Callable[[], float],
     ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
@@ -80,6 +82,7 @@ class Status:
         self._snapshots: Final = snapshots
         self._differing: Final = differing
         self._is_ready: Final = is_ready
+        self._wall_s: Final = wall_s
 
     def describe(self) -> NodeStatus:
         """Returns the status as plain values by name, documented in ``router/wire/status.py``."""
@@ -181,17 +184,24 @@ class Status:
 
     def _without_user(self) -> tuple[Counter[str], Counter[str]]:
         """Counts the client connections that would be refused if access control were on. Returns the counts
-        by client address, and the counts by the name in the client's certificate, for clients that identify
-        themselves by one."""
+        by client address, and the counts by the name in the client's certificate, for names that belong to
+        no user."""
         cluster = self._cluster.state
         access = (NO_ACCESS if cluster is None else cluster.access)._replace(is_on=True)
         # Use the union, not the sum: a recent caller of the etcd or gRPC API is in both counters.
         callers = Counter(self._callers.values()) | Counter(
             [caller for of_port in self._api_callers for caller in of_port()]
         )
-        refused = [caller for caller in callers.elements() if denial_of(access, caller) is not None]
+        now_s = self._wall_s()
+        refused = [
+            caller
+            for caller in callers.elements()
+            if caller.has_bad_token
+            or denial_of(access, caller, has_expired=access.has_expired(caller.token, now_s)) is not None
+        ]
         addresses = Counter(caller.address for caller in refused)
-        names = Counter(caller.user for caller in refused if caller.user and not caller.token)
+        certified = [caller.user for caller in refused if not caller.token and not caller.is_trusted]
+        names = Counter(name for name in certified if name and name not in access.users)
         return addresses, names
 
 

@@ -144,6 +144,11 @@ class AccessAdministration:
                 f"{who}, so you could lock yourself out: run this with the token of a user who has the role "
                 f"{ADMIN_ROLE}"
             )
+        if on and self._token and self._token not in _valid_tokens(access, self._wall_s()):
+            raise Refusal(
+                "your token has expired or was revoked, so you could lock yourself out: run this with a new "
+                "one from `quorate token create`"
+            )
         return Outcome({"on": on}, [] if access.is_on == on else [switch_record(on=on)])
 
     def _check_administrators(self, before: Access, after: Access) -> None:

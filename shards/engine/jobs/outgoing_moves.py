@@ -288,7 +288,7 @@ class OutgoingMove:
         if self.phase == Phase.PUBLISH and self._times[-1]:
             times = [*self._times, now_ms]
             freeze, rest, activate, publish = (after - before for before, after in pairwise(times))
-            self._outbox.log_warning(
+            self._outbox.log_info(
                 f"group {self.source} gave {len(self.slots)} slots to group {self.target}; they paused for "
                 f"{now_ms - times[0]} ms: "
                 f"freeze {freeze}, copy {rest}, activate {activate}, publish {publish}"

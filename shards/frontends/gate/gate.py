@@ -159,6 +159,8 @@ class Gate:
                 caller = Caller(shown.address, token.user, token.id, False, shown.needs_token, shown.via)
             elif needs_user(access, shown):
                 return BAD_TOKEN
+            elif shown.user:
+                caller = shown._replace(has_bad_token=True)
         return self.denial(caller, needs_news=needs_news) or caller
 
     # --- What it may do -------------------------------------------------------------------------------

@@ -70,6 +70,10 @@ class Pair:
         assert first == second, "replicas differ"
         group.replicas[1].flush()
         group.replicas[1].restart()
+        for replica in group.replicas:
+            table = replica.applier.session_table
+            scanned = [session for session in table.alive.values() if session.id == ME]
+            assert not table.moved or table.of(ME) == scanned, "the index of sessions by id is wrong"
         self.deferred += first.deferred
         if group.applier.next_deadline_ms == 0:
             self.apply(encode_fire(Fire(10)), group)

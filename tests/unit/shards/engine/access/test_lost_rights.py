@@ -170,7 +170,7 @@ def test_a_flood_of_sessions_renews_nothing_unchecked_and_delays_no_other_user(
     admitted = [access.keepalive(access.guards[1 << 20], GROUP, pack([at]).ljust(16)) for at in range(61)]
     assert admitted == 60 * [True] + [False]
     client.renew()
-    assert client.is_ended() and access._holds._queued
+    assert client.is_ended() and not access._holds.is_idle
     access.closed(1 << 20)
 
 
@@ -178,6 +178,6 @@ def test_any_number_of_connections_is_closed_within_the_same_ticks(users: Users)
     access, count = users.node.engine._serving.access, 30_000
     access._closing.extend(range(1 << 20, (1 << 20) + count))
     for _ in range(control.CLOSING_TICKS):
-        access.tick()
+        access.tick(access._holds._now_ms)
     closed, users.node.engine.outbox.effects.close = users.node.engine.outbox.effects.close, []
     assert len(closed) >= count and not access._closing

@@ -189,7 +189,7 @@ def test_no_call_waits_long_while_its_slot_moves_under_load() -> None:
         counting.add()
     assert stage.owners(slots[0]) == {B}
     assert max(filling.longest_ms, counting.longest_ms) < 100
-    assert "they paused for" in stage.notes[-1]
+    assert any("they paused for" in line for line in stage.news) and not stage.notes
     filling.check()
     stage.check_replicas()
 

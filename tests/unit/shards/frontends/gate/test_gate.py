@@ -51,6 +51,13 @@ def test_a_new_token_needs_no_slow_check_and_older_releases_can_still_check_it()
     assert PasswordHasher().verify(token.hash, text.split("_")[2])
 
 
+def test_a_bad_token_beside_a_certificate_is_noted_while_access_control_is_off():
+    text, token = new_token("alice")
+    gate = Gate(lambda: Access(False, {"alice": ()}, {}, {token.id: token}, {token.id: 1}))
+    certified = HERE._replace(user="alice")
+    assert gate.look(certified, text) == certified._replace(has_bad_token=True)
+
+
 def test_an_expired_older_token_needs_no_slow_check():
     text, token = older_token("alice")
     assert gate_of(token, expires={token.id: 1}).look(HERE, text) == BAD_TOKEN
