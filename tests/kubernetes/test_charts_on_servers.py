@@ -65,7 +65,7 @@ class Shop:
     def template(self, values: Object) -> None:
         """Renders without the API server and applies the result, as Argo CD does."""
         command = "helm", "-n", self.namespace, "template", "shop", str(CHARTS / "quorate"), "-f", "-"
-        rendered = self.kubernetes.run(*command, given=json.dumps(values))
+        rendered = self.kubernetes.run(*command, "--api-versions=batch/v1/Job", given=json.dumps(values))
         self.kubernetes.kubectl("apply", "-f", "-", given=rendered[rendered.index("---") :])
 
     def controller(self, values: Object) -> None:
@@ -179,6 +179,7 @@ def test_helm_does_not_wait_for_the_first_backup(shop: Shop) -> None:
     """No pod becomes ready without a kubelet, so the cluster has none."""
     shop.helm({**PLAIN, **BACKUP, "replicas": 0}, "--wait", "--timeout=50s")
     assert shop.get("pvc/shop-backup")["status"]["phase"] == "Bound"
+    assert "kind: Job" not in shop.helm({**PLAIN, **BACKUP, "replicas": 0}, "--dry-run=server")
 
 
 @pytest.mark.parametrize(("server_side", "option"), [("true", "--reset-values"), ("false", "--reuse-values")])

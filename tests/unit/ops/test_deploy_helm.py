@@ -103,7 +103,7 @@ def helm(*arguments: str, values: Object, chart: str = "quorate") -> subprocess.
 
 
 def render(values: Object, chart: str = "quorate") -> list[Object]:
-    done = helm("template", "shop", "--namespace", "prod", values=values, chart=chart)
+    done = helm("template", "shop", "-n", "prod", "--api-versions=batch/v1/Job", values=values, chart=chart)
     assert done.returncode == 0, done.stderr
     return [one for one in yaml.safe_load_all(done.stdout) if one]
 
@@ -238,6 +238,13 @@ def test_the_definition_and_the_controller_refuse_what_does_not_apply_to_a_datab
 def test_no_job_competes_with_a_restore_for_the_claim_of_the_backups(claim: str, jobs: int) -> None:
     values = {**SECURED, "replicas": 1, "backup": {"schedule": "@daily"}, "restore": {"claimName": claim}}
     assert [found["kind"] for found in render(values)].count("Job") == jobs
+
+
+@needs_helm
+def test_plain_rendering_has_no_job_whose_image_could_not_be_changed() -> None:
+    rendered = helm("template", "shop", values=SETS["full"]).stdout
+    assert "kind: CronJob" in rendered
+    assert "kind: Job" not in rendered
 
 
 def test_a_backup_that_fails_keeps_its_log_and_one_that_hangs_ends() -> None:

@@ -32,7 +32,11 @@ spec:
       {{- $save := list "snapshot" "save" "/backups" "--keep" (toString .Values.backup.keep) "--wait" "5m" }}
       template: {{- include "quorate.backupPod" (dict "root" . "args" $save) | nindent 8 }}
 {{- /* During a restore from this claim, the job could not mount it on another host than the node's. */}}
-{{- if ne ((.Values.restore).claimName | default "") (print $name "-backup") }}
+{{- $restores := eq ((.Values.restore).claimName | default "") (print $name "-backup") }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $name "-backup") }}
+{{- /* Helm, Flux and Argo CD pass the cluster's kinds. A plain `helm template` does not: its user waits for no claim,
+and may change the image afterwards, which a job forbids. */}}
+{{- if and (.Capabilities.APIVersions.Has "batch/v1/Job") (not $restores) (ne (dig "status" "phase" "" $claim) "Bound") }}
 ---
 # Most storage classes bind a claim only when a pod uses it. Without this job, `helm --wait` and Argo CD would wait for
 # the first backup. A job cannot change, so its name follows from its pod.
