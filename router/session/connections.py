@@ -153,10 +153,17 @@ class Connections:
         self._map_ms = 0
         """When a node last sent its shard map, or said that it has no newer one."""
 
-    def wake_by(self, at_ms: int) -> None:
-        """Schedules the next check of the session's timers for ``at_ms`` at the latest."""
+    def wake_by(self, now_ms: int, at_ms: int) -> None:
+        """Schedules the next check of the session's timers for ``at_ms`` at the latest.
+
+        A time in the past counts as ``now_ms``. Otherwise the next poll would seem late, and the session
+        would conclude that the process was paused and restart all its timeouts.
+
+        A timer that is due but must wait for an event must not be scheduled again, or the client would poll
+        without rest until that event.
+        """
         if at_ms < self.wake_ms:
-            self.wake_ms = at_ms
+            self.wake_ms = at_ms if at_ms > now_ms else now_ms
 
     def take(self) -> tuple[list[tuple[int, bytes]], list[int], list[tuple[int, str]]]:
         """Removes and returns the driver's pending work as three lists: (connection id, bytes) to send,
@@ -191,7 +198,7 @@ class Connections:
         if link.inflight_bytes >= self.settings.link_bytes_max:
             return False
         link.expect_reply(now_ms)
-        self.wake_by(now_ms + self.settings.probe_ms)
+        self.wake_by(now_ms, now_ms + self.settings.probe_ms)
         outgoing = self._outgoing.get(link.connection)
         if outgoing is None:
             outgoing = self._outgoing[link.connection] = Outgoing(self, link)
@@ -228,7 +235,9 @@ class Connections:
                     self._map_ms = now_ms
                     self.probe(now_ms, link)
                     break
-        self.wake_by(self._map_ms + REFRESH_MS)
+            else:
+                return  # No node can be asked. The next tick tries again.
+        self.wake_by(now_ms, self._map_ms + REFRESH_MS)
 
     # --- Links --------------------------------------------------------------------------------------
 
@@ -250,7 +259,7 @@ class Connections:
         self._out.pop(link.connection, None)
         self._outgoing.pop(link.connection, None)
         self._map_asked = False
-        self.wake_by(now_ms)
+        self.wake_by(now_ms, now_ms)
 
     def dial_for_group(self, now_ms: int, group: GroupId) -> None:
         """Dials the group's leader, or a node with a replica if none is connected."""
@@ -295,7 +304,7 @@ class Connections:
         call but needs such a reply, for example a keepalive."""
         link.expect_reply(now_ms)
         link.awaited = True
-        self.wake_by(now_ms + self.settings.probe_ms)
+        self.wake_by(now_ms, now_ms + self.settings.probe_ms)
 
     def listen(self, now_ms: int, link: NodeLink, quiet_ms: int) -> None:
         """Probes a connection on which nothing has arrived for ``quiet_ms``. This is for connections that owe
@@ -305,7 +314,7 @@ class Connections:
         if now_ms - link.heard_ms >= quiet_ms:
             self.probe(now_ms, link)
         else:
-            self.wake_by(link.heard_ms + quiet_ms)
+            self.wake_by(now_ms, link.heard_ms + quiet_ms)
 
     def reset_timeouts(self, now_ms: int) -> None:
         for link in self.routes.links.values():
@@ -320,7 +329,7 @@ class Connections:
             if other.is_fit:
                 self.ask_map(now_ms, other)
                 break
-        self.wake_by(now_ms)  # Connect to another node if there is no other.
+        self.wake_by(now_ms, now_ms)  # Connect to another node if there is no other.
 
     def tick(self, now_ms: int) -> tuple[list[NodeLink], list[NodeLink]]:
         """Sends the liveness probes and opens the connections that are due. Returns two lists of connections:
@@ -335,7 +344,7 @@ class Connections:
                 if now_ms >= until_ms:
                     dead.append(link)
                 else:
-                    self.wake_by(until_ms)
+                    self.wake_by(now_ms, until_ms)
             elif link.owes_answer:
                 self._check_silence(now_ms, link, silent, dead)
             elif link.streams or link.maps_due:
@@ -346,7 +355,7 @@ class Connections:
             self._dial.append((link.connection, link.address))
         retry_ms = self.routes.retry_ms(now_ms)
         if retry_ms is not None:
-            self.wake_by(max(retry_ms, now_ms + 1))
+            self.wake_by(now_ms, max(retry_ms, now_ms + 1))
         return silent, dead
 
     def _check_silence(
@@ -356,14 +365,14 @@ class Connections:
         it to ``silent`` (use other nodes), or adds it to ``dead`` (close it)."""
         probe_ms = self.settings.probe_ms
         if now_ms < link.heard_ms + probe_ms:
-            self.wake_by(link.heard_ms + probe_ms)
+            self.wake_by(now_ms, link.heard_ms + probe_ms)
             return
         bulk_ms = link.bulk_ms()
         dead_ms = link.heard_ms + self.settings.silence_ms + bulk_ms
         if now_ms >= dead_ms:
             dead.append(link)
             return
-        self.wake_by(dead_ms)
+        self.wake_by(now_ms, dead_ms)
         self.probe(now_ms, link)
         if not link.is_silent:
             silent_ms = max(link.heard_ms + probe_ms, link.probed_ms) + probe_ms + bulk_ms
@@ -371,4 +380,4 @@ class Connections:
                 link.is_silent = True
                 silent.append(link)
             else:
-                self.wake_by(silent_ms)
+                self.wake_by(now_ms, silent_ms)

@@ -483,7 +483,7 @@ class SessionCore:
             else:  # GOODBYE: the node still answers pending requests.
                 link.leaving = True
                 self._connections.ask_map(now_ms, link)
-                self._connections.wake_by(now_ms)  # Connect to another node if there is no other.
+                self._connections.wake_by(now_ms, now_ms)  # Connect to another node if there is no other.
                 self._dirty.update(self.groups)
 
     def _confirm_awaiting(self, now_ms: int) -> None:
@@ -668,9 +668,9 @@ class SessionCore:
         for group_id, group in list(self._dirty.items()):
             if self._send_group(now_ms, group):
                 del self._dirty[group_id]
-            connections.wake_by(group.deadline_ms(now_ms))
+            connections.wake_by(now_ms, group.deadline_ms(now_ms))
             if group.blocked_until_ms > now_ms:
-                connections.wake_by(group.blocked_until_ms)
+                connections.wake_by(now_ms, group.blocked_until_ms)
 
     def _send_group(self, now_ms: int, group: GroupSession) -> bool:
         """Chooses a connection for the group, and queues the group's waiting calls on it. Returns False if
@@ -709,9 +709,9 @@ class SessionCore:
         self.node_requests.tick(now_ms)
         for group in self.groups.values():
             self._tick_group(now_ms, group)
-        if not self._closing:
-            version = 0 if self.shard_map is None else self.shard_map.version
-            for link, frame, unanswered in self._keepalives.due(now_ms, self.groups, version, connections):
+        version = 0 if self.shard_map is None else self.shard_map.version
+        for link, frame, unanswered in self._keepalives.due(now_ms, self.groups, version, connections):
+            if not self._closing:  # A closing client sends no keepalives, but `due` must move their timers.
                 connections.expect(now_ms, link)
                 connections.send(link, frame)
                 if unanswered:
@@ -754,12 +754,12 @@ class SessionCore:
             if now_ms >= idle_from_ms:
                 group.leave()
             else:
-                self._connections.wake_by(idle_from_ms)
+                self._connections.wake_by(now_ms, idle_from_ms)
         if group.has_work:
             self._dirty[group.group] = group
         if group.blocked_until_ms > now_ms:
-            self._connections.wake_by(group.blocked_until_ms)
-        self._connections.wake_by(group.deadline_ms(now_ms))
+            self._connections.wake_by(now_ms, group.blocked_until_ms)
+        self._connections.wake_by(now_ms, group.deadline_ms(now_ms))
 
     def _silenced(self, now_ms: int, link: NodeLink) -> None:
         """Resends a silent node's unanswered requests to other nodes. The connection stays open, because most

@@ -90,7 +90,7 @@ class GroupSession(Pace):
         self._refused_queries: Final = CallQueue()
         self._refused_until_ms = 0
         """When to retry the calls that were refused with WRONG_SLOT, unless a newer shard map arrives first;
-        0 if there are none."""
+        0 if no retry is scheduled. It stays set if these calls are cancelled."""
         self._refusals: Final = Backoff(context.random, settings.backoff_first_ms, settings.backoff_max_ms)
 
     # --- Revisions ----------------------------------------------------------------------------------
@@ -385,7 +385,7 @@ class GroupSession(Pace):
             self.commands_of(call.slot).hold_back(call.slot)
 
     def retry_refused(self, now_ms: int) -> None:
-        if self._has_refused and now_ms >= self._refused_until_ms:
+        if self._refused_until_ms and now_ms >= self._refused_until_ms:
             self._release_refused()
 
     def _release_refused(self) -> None:

@@ -79,7 +79,7 @@ class HeldAnswers:
         if answer.revision <= self._complete_revision(group):
             return False
         self._held.setdefault(group, []).append(Held(call, call.request, answer, link, now_ms))
-        self._connections.wake_by(now_ms + LEADER_MS)
+        self._connections.wake_by(now_ms, now_ms + LEADER_MS)
         return True
 
     def _complete_revision(self, group: GroupId) -> int:
@@ -128,7 +128,7 @@ class HeldAnswers:
                 continue
             first = held[0]
             waited_ms = now_ms - first.since_ms
-            self._connections.wake_by(max(first.since_ms, now_ms) + LEADER_MS)
+            self._connections.wake_by(now_ms, max(first.since_ms, now_ms) + LEADER_MS)
             if waited_ms < LEADER_MS:
                 continue
             for stream in list(self._owner.streams.get(group, ())):

@@ -24,6 +24,8 @@ PATIENCE_MS: Final = 1000
 """The client gives up a replica after this long. Nodes that cannot serve refuse sooner."""
 DIAL_MS: Final = 300
 """A query waits this long for a connection to a replica."""
+ROOM_MS: Final = 20
+"""Queries that wait for room on a connection are tried again at every poll, and at least this often."""
 MISROUTED: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.UNAVAILABLE))
 
 
@@ -105,11 +107,14 @@ class ReplicaReads:
                 link = self._pick(now_ms, group_id)
                 if link is not None:
                     if not self._connections.fill(now_ms, reads, link):
-                        self._connections.wake_by(now_ms + 1)
+                        self._connections.wake_by(now_ms, now_ms + ROOM_MS)
                 elif not self._should_await_replica(now_ms, group_id, reads):
                     given_up += reads.waiting.drain()
-            if reads.asked:
-                self._connections.wake_by(next(iter(reads.asked.values())) + PATIENCE_MS)
+            for sent_ms in reads.asked.values():
+                # `tick` leaves an overdue query here only if its answer is held back for a watch.
+                if now_ms < sent_ms + PATIENCE_MS:
+                    self._connections.wake_by(now_ms, sent_ms + PATIENCE_MS)
+                    break
         return _linearizable(given_up)
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
@@ -138,8 +143,10 @@ class ReplicaReads:
         if first is None or not self._connections.routes.nodes:
             return True
         until_ms = _replica_read(first).begun_ms + DIAL_MS
-        self._connections.wake_by(until_ms)
-        return now_ms < until_ms and not self._is_avoided_everywhere(now_ms, group)
+        if now_ms >= until_ms or self._is_avoided_everywhere(now_ms, group):
+            return False
+        self._connections.wake_by(now_ms, until_ms)
+        return True
 
     def _is_avoided_everywhere(self, now_ms: int, group: GroupId) -> bool:
         nodes = replica_nodes(self._context.shard_map, group)

@@ -259,7 +259,7 @@ class Watches:
         watch.resolving = False
         watch.retry_ms = now_ms + doubled_ms(ASK_FIRST_MS, watch.lookups_failed, ASK_MAX_MS)
         watch.lookups_failed += 1
-        self._connections.wake_by(watch.retry_ms)
+        self._connections.wake_by(now_ms, watch.retry_ms)
 
     def resolved(self, now_ms: int, call: Call) -> None:
         watch: SessionWatch = call.watch
@@ -327,7 +327,7 @@ class Watches:
     def _open(self, now_ms: int, stream: WatchStream) -> None:
         session = stream.session
         if session is None or stream.retry_ms > now_ms:
-            self._connections.wake_by(stream.retry_ms)
+            self._connections.wake_by(now_ms, stream.retry_ms)
             return
         link = self._pick(now_ms, session.group)
         if link is not None:
@@ -412,7 +412,7 @@ class Watches:
             number=number,
         )
         self._connections.send(link, encode_watch(request))
-        self._connections.wake_by(now_ms + ANSWER_MS)
+        self._connections.wake_by(now_ms, now_ms + ANSWER_MS)
 
     def _unwatch(self, stream: WatchStream) -> None:
         """Tells the node that serves a watch stream to stop sending events, and detaches the stream from that
@@ -444,7 +444,7 @@ class Watches:
     def _retry_later(self, now_ms: int, stream: WatchStream) -> None:
         stream.tries += 1
         stream.retry_ms = now_ms + doubled_ms(RETRY_FIRST_MS, stream.tries, RETRY_MAX_MS)
-        self._connections.wake_by(stream.retry_ms)
+        self._connections.wake_by(now_ms, stream.retry_ms)
 
     # --- Received frames ----------------------------------------------------------------------------
 
@@ -527,7 +527,7 @@ class Watches:
     def _report_progress(self, now_ms: int, watch: SessionWatch) -> None:
         if not watch.report_progress(now_ms, PROGRESS_MS):
             self._due[watch] = None
-            self._connections.wake_by(watch.progress_ms)
+            self._connections.wake_by(now_ms, watch.progress_ms)
         elif not watch.is_empty:
             self.wake(watch)
 
@@ -610,7 +610,7 @@ class Watches:
                 if watch.retry_ms <= now_ms:
                     self._resolve(now_ms, watch)
                 else:
-                    self._connections.wake_by(watch.retry_ms)
+                    self._connections.wake_by(now_ms, watch.retry_ms)
         due, self._due = self._due, {}
         for watch in due:
             self._report_progress(now_ms, watch)
@@ -623,9 +623,9 @@ class Watches:
                     self._avoid(now_ms, stream.session.group, link.node_id)
                 self._unwatch(stream)
             else:
-                self._connections.wake_by(asked_ms + ANSWER_MS)
+                self._connections.wake_by(now_ms, asked_ms + ANSWER_MS)
         for stream in self._idle:
-            self._connections.wake_by(max(stream.retry_ms, now_ms + RETRY_FIRST_MS))
+            self._connections.wake_by(now_ms, max(stream.retry_ms, now_ms + RETRY_FIRST_MS))
         self.held_answers.tick(now_ms)
 
 

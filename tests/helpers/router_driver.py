@@ -23,6 +23,8 @@ COUNTER = 17
 LOCK = 18
 MAP = 16
 _NUMBER = struct.Struct(">q")
+_RESTLESS_MS_MAX = 20
+"""A session spins if it asks for an immediate poll in more than this many milliseconds in a row."""
 
 
 class Driver:
@@ -66,6 +68,7 @@ class Driver:
         self.waiters: dict[Call, Callable[[Call], None]] = {}
         self._events: list[tuple[int, int, Callable[[], None]]] = []
         self._count = 0
+        self._restless_ms: set[int] = set()
         self._arrivals: dict[tuple[int, str], int] = {}
 
     def at(self, delay_ms: int, event: Callable[[], None]) -> None:
@@ -119,6 +122,7 @@ class Driver:
                 self._send(connection, data)
             out = self.core.poll(self.now_ms)
             self._wake_ms = out.wake_ms
+            self._check_rest()
             for connection, data in out.frames:
                 self._send(connection, data)
             for connection in out.close:
@@ -133,6 +137,15 @@ class Driver:
                     waiter(call)
             if not (out.finished or out.frames or out.close or out.dial):
                 return
+
+    def _check_rest(self) -> None:
+        """Fails the test if the session spins, or asks to be woken in the past."""
+        assert self._wake_ms >= self.now_ms, "the session's wake time is in the past"
+        if self._wake_ms > self.now_ms + 1:
+            self._restless_ms.clear()
+        else:
+            self._restless_ms.add(self.now_ms)
+            assert len(self._restless_ms) <= _RESTLESS_MS_MAX, "the session spins"
 
     def _dial(self, connection: int, address: str) -> None:
         node = int(address.removeprefix("node").partition(":")[0])
