@@ -4,6 +4,7 @@ back.
 The rule: **while a call is marked, no leader has sent its reply.** Only a leader can know that, so it sets
 the mark by an UNSENT record (``shards/replica/group/undelivered.py``). From then on, the reply leaves only
 for a retry of the call. Each retry is logged, and removes the mark on every replica before it is answered.
+The one exception is a session whose end is proposed: a reply may still be sent, but its client ignores it.
 
 A mark is a row under its slot. So it outlasts leaders and restarts, and snapshots and moves include it.
 

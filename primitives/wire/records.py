@@ -62,8 +62,8 @@ class Type:
     """Operations on the session itself; see :class:`SessionOp`."""
     CATALOG: Final = 1
     SYSTEM: Final = 2
+    QUEUE: Final = 21
     ELECTION: Final = 22
-    """The only one of these that is a primitive."""
 
 
 class SessionOp:

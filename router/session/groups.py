@@ -171,7 +171,8 @@ class GroupSession(Pace):
         The group kept that answer so that the grant could be given back if the caller was cancelled. The
         client may now tell the group to drop it."""
         call.is_kept = False
-        if call.answered and self.expects(call):
+        is_free = call.withdrawal is None or call.withdrawal.answered  # A withdrawal needs the stored answer.
+        if call.answered and is_free and self.expects(call):
             self.pipeline(call.slot).settle(call)
 
     def expects(self, call: Call) -> bool:

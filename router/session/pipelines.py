@@ -191,6 +191,16 @@ class Pipeline:
             calls.append(other)
         return calls
 
+    def send_withdrawals(self) -> None:
+        """Numbers the withdrawals at the head of the queue, so that they are sent even while the window
+        admits no new command."""
+        while (call := self.waiting.first()) is not None and call.withdraws is not None:
+            self.waiting.pop()
+            call.sequence, call.incarnation = self._next, self.incarnation
+            self._next += 1
+            self.plain[call.sequence] = call
+            self._resend.append(call)
+
     def rewind(self) -> None:
         """Sends all unanswered commands again, in order."""
         if not self.deferred:

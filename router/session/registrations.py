@@ -10,7 +10,7 @@ a command any number of times, through any node, as long as its session number a
     NONE ──▶ REGISTERING ──▶ READY ──▶ LAPSED ──▶ NONE      the lease is lost
                              READY ──▶ LEAVING ─▶ NONE      the client is idle, or closes
 
-Only a ``READY`` registration gives out sequences. ``TRANSITIONS`` has the whole table.
+Only a ``READY`` registration sends new calls. ``TRANSITIONS`` has the whole table.
 
 For example, the client sends the sequences 7 and 8, and the leader dies after it has committed 7. The client
 sends both to the next leader. That one returns the stored answer of 7, and applies 8.
@@ -24,6 +24,10 @@ still waits, under the old number, until the group answers:
 - ``SESSION_LOST`` from the log, for a command that was sent only once: that copy had no effect, and there is
   no other. The command gets a new sequence under the next registration, and its caller notices nothing.
 - Any other ``SESSION_LOST``: an earlier copy may have taken effect. The caller gets ``SessionLost``.
+
+The registration's end releases all grants but one kind: an element that was taken from a queue. And after an
+outage, the group may keep the registration for a while, and serve a ``take`` that has already failed. So a
+``LAPSED`` registration also withdraws such calls, and waits for these answers, too.
 
 Only then does the client register again. ``joins.py`` explains what changes when a slot moves.
 
@@ -166,8 +170,19 @@ class Registration(SlotCommands):
     # --- Calls --------------------------------------------------------------------------------------
 
     def withdraw(self, call: Call) -> Call | None:
-        # In other states no command gets a sequence, and the registration's end releases what it holds.
+        if self.state is _LAPSED:
+            self._give_back_element(call)
+        # In other states no caller needs to wait: the registration's end releases what it holds.
         return super().withdraw(call) if self.state is _READY else None
+
+    def _give_back_element(self, call: Call) -> None:
+        """After the lease was lost: if ``call`` takes from a queue, sends its withdrawal under the old
+        session number. No caller will get the element, and the registration's end would drop it."""
+        if call.type != Type.QUEUE or not self.expects(call):
+            return
+        if call.withdrawal is None and (created := super().withdraw(call)) is not None:
+            created.done = True  # Its outcome interests no caller.
+        self.pipelines[call.slot].send_withdrawals()
 
     def clock(self, slot: int) -> LeaseClock | None:
         return self.lease
@@ -534,13 +549,16 @@ class Registration(SlotCommands):
 
     def _lose_all_deferred(self) -> None:
         for pipeline in self.pipelines.values():
-            for call in pipeline.deferred.values():
+            # Newest first, so that an element that returns does not go to the next of these calls.
+            for call in list(pipeline.deferred.values())[::-1]:
                 self._lose_deferred(call)
 
     def _lose_deferred(self, call: Call) -> None:
         if not call.answered:
             self._context.finish(call, None, session_lost())
             call.is_cancelled = True  # Later copies are no-ops, which cannot win a grant without a caller.
+        if call.is_cancelled:
+            self._give_back_element(call)
 
     @property
     def is_drained(self) -> bool:

@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from quorate.primitives.errors import SessionLost
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_UNDELIVERED
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Kind, decode_entry
@@ -230,6 +231,44 @@ def test_no_mark_follows_a_retry_that_is_not_applied_yet():
     assert scene.outcome(task) == "a"
     scene.inside.die()
     assert scene.left() == []
+
+
+@pytest.mark.parametrize("level", [LEVEL_OF_UNDELIVERED - 1, LEVEL_OF_UNDELIVERED])
+@pytest.mark.parametrize("is_leader_frozen", [False, True], ids=["no quorum", "all frozen"])
+@pytest.mark.parametrize("timeouts", [1.2, 3])
+def test_a_take_that_failed_in_an_outage_swallows_no_element(level, is_leader_frozen, timeouts):
+    scene = Scene(release=Levels(LEVEL_MIN, level))
+    tasks = scene.take(3)
+    frozen = scene.cluster.nodes if is_leader_frozen else scene.rest
+    for node in frozen:
+        scene.cluster.set_frozen(node, True)
+    offer = scene.begin(scene.outside, scene.outside.queue(QUEUE).offer("a"))
+    scene.run(int(timeouts * TIMEOUT_MS))
+    assert all(isinstance(task.error, SessionLost) for task in tasks)
+    for node in frozen:
+        scene.cluster.set_frozen(node, False)
+    scene.outcome(offer)
+    scene.offer("b")
+    assert scene.left() == ["a", "b"]
+
+
+@pytest.mark.parametrize("is_waiting", [False, True], ids=["proposed take", "waiting take"])
+def test_an_element_returns_if_it_is_granted_after_the_client_has_ended_its_session(is_waiting):
+    scene = Scene()
+    if is_waiting:
+        scene.take()
+    for node in scene.rest:
+        scene.cluster.set_frozen(node, True)
+    if not is_waiting:
+        scene.begin(scene.inside, scene.inside.queue(QUEUE).take())
+    scene.begin(scene.outside, scene.outside.queue(QUEUE).offer("a"))
+    scene.run(50)
+    scene.inside.core.groups[scene.group].leave()
+    scene.begin(scene.inside, scene.inside.queue(QUEUE).size())  # Makes the client send its requests.
+    scene.run(50)
+    for node in scene.rest:
+        scene.cluster.set_frozen(node, False)
+    assert scene.left() == ["a"]
 
 
 def test_any_number_of_elements_returns():

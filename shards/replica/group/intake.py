@@ -12,12 +12,13 @@ from typing import Final
 from quorate.primitives.errors import Code, with_hint
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.levels import LEVEL_OF_UNDELIVERED
-from quorate.primitives.wire.ids import CATALOG_ID, SLOTS, GroupId, NodeId, Revision, SlotId
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SLOTS, GroupId, NodeId, Revision, SlotId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import (
     BadRecord,
     Command,
     CommandBatch,
+    EndSession,
     Expire,
     Kind,
     Open,
@@ -54,7 +55,7 @@ from quorate.shards.replica.group.leadership import Leadership
 from quorate.shards.replica.group.opening import PartitionLookup, addressed
 from quorate.shards.replica.group.proposals import Proposals, session_of
 from quorate.shards.replica.group.reads import Reads
-from quorate.shards.replica.group.undelivered import calls_in, takes_element
+from quorate.shards.replica.group.undelivered import abandoned, calls_in, takes_element
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin
 from quorate.shards.replica.messages.outbox import Outbox
 
@@ -155,6 +156,8 @@ class Intake:
                 record = decode_record(data)
                 if table is not None and isinstance(record, Register):
                     check_register(record)
+                if table is not None and self._applier.level >= LEVEL_OF_UNDELIVERED:
+                    self._prepare_end(record)
                 self.propose(data, record, origin, outbox)
         except BadRecord as error:
             outbox.answer(origin, encode_answer(Code.BAD_REQUEST, 0, str(error).encode()))
@@ -355,6 +358,31 @@ class Intake:
             for unsent in applying.undelivered.marks(applier, session, heard, unapplied):
                 self.proposals.add(encode_unsent(unsent), unsent, NO_REPLY)
 
+    def _prepare_end(self, record: Record) -> None:
+        """If a client's ``record`` ends or replaces its session, first queues the records that return the
+        elements which that session's unanswered calls may still take from queues."""
+        if not isinstance(record, (Register, EndSession)) or self.proposals.is_full:
+            return
+        session = self._applier.session_table.own(record.session_id)
+        if session is None or session.closing or not self._leadership.has_inherited(self._applying.applied):
+            return
+        if isinstance(record, Register):
+            ends = record.count > session.count
+        else:
+            ends = record.slot == GROUP_SLOT and record.number == session.number
+        if ends:
+            self._mark_abandoned([session.number])
+
+    def _mark_abandoned(self, numbers: Sequence[int]) -> None:
+        applier = self._applier
+        unapplied: dict[bytes, list[Record]] = {}
+        for record, _ in self._unapplied():
+            unapplied.setdefault(session_of(record), []).append(record)
+        for number in numbers:
+            session = applier.session_table.alive[number]
+            for unsent in abandoned(applier, session, unapplied.get(session.id, [])):
+                self.proposals.add(encode_unsent(unsent), unsent, NO_REPLY)
+
     def expire(self, numbers: Sequence[int], level: int) -> None:
         """Queues the log records that end the sessions with these session numbers, whose leases have expired.
         They are preceded by records that return to their queues any elements that were taken for these
@@ -366,6 +394,7 @@ class Intake:
         has_marks = level >= LEVEL_OF_UNDELIVERED
         if is_known and has_marks:
             self._mark(numbers)
+            self._mark_abandoned(numbers)
         busy = {session_of(record) for record, _ in self._unapplied()}
         for number in numbers:
             session_id = applier.session_table.alive[number].id

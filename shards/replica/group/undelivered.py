@@ -14,6 +14,10 @@ and when it arrives with a slot. So the mark usually precedes the grant, and a c
 The trap is a retry that is proposed and not applied. It would deliver the element, and a mark after it in the
 log would return that element, too. So such a call is checked again after the next entry.
 
+A connected client ignores answers, too, once it has lost its lease or has ended its session. During an
+outage, an OFFER may wait in the log before that session's end. So before the leader proposes a session's end,
+it marks all TAKEs that it has not answered yet (``abandoned``).
+
 Below level 13 there are no marks, and a leader change loses the elements. The leader keeps its notes until
 the session expires, and then logs the WITHDRAW that the client would have sent. That uses the session's next
 sequence. If the session lived on, the client's own command with that sequence would get the WITHDRAW's
@@ -28,7 +32,7 @@ from typing import Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.commands import may_fetch
-from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.deduplication import DeduplicationTable, Target
 from quorate.primitives.host.sessions import Session
 from quorate.primitives.types.queue.machine import Op, QueueMachine
 from quorate.primitives.wire.ids import SlotId
@@ -218,10 +222,7 @@ class Undelivered:
                     self.postponed.append(session.number)
                 elif not applier.unsent.has(dedup, sequence):
                     sequences.append(sequence)
-            for at in range(0, len(sequences), MARKS_A_RECORD):
-                records.append(
-                    Unsent(SlotId(slot), epoch, dedup.session, sequences[at : at + MARKS_A_RECORD])
-                )
+            records += _mark_records(dedup, epoch, sequences)
         return records
 
     def withdrawals(self, applier: Applier, number: int, heard: set[tuple[int, int]]) -> list[Command]:
@@ -287,6 +288,33 @@ class Undelivered:
                 if target is not None:
                     calls.append((sequence, target))
         return calls
+
+
+def abandoned(applier: Applier, session: Session, unapplied: Iterable[Record]) -> list[Unsent]:
+    """Returns the records that mark all unanswered TAKEs of a session whose client accepts no more grants,
+    because its lease is over. ``unapplied`` has the records that are proposed but not applied. The leader
+    must have applied all entries of previous leaders."""
+    proposed: dict[int, set[int]] = {}
+    for record in unapplied:
+        if type(record) is not Command or record.type != QueueMachine.TYPE or record.op != Op.TAKE:
+            continue
+        if applier.session_table.registration(record) == session.number:
+            proposed.setdefault(record.slot, set()).add(record.sequence)
+    records: list[Unsent] = []
+    for slot, dedup in session.dedups.items():
+        epoch = applier.slots.epochs.get(slot)
+        if epoch is not None and dedup.is_loaded:  # Otherwise the client has sent this leader nothing for it.
+            sequences = [sequence for sequence, target in dedup.pending.items() if _is_queue(applier, target)]
+            sequences += [sequence for sequence in proposed.get(slot, set()) if sequence > dedup.last]
+            records += _mark_records(dedup, epoch, sorted(sequences))
+    return records
+
+
+def _mark_records(dedup: DeduplicationTable, epoch: int, sequences: list[int]) -> list[Unsent]:
+    return [
+        Unsent(SlotId(dedup.slot), epoch, dedup.session, sequences[at : at + MARKS_A_RECORD])
+        for at in range(0, len(sequences), MARKS_A_RECORD)
+    ]
 
 
 def _is_queue(applier: Applier, target: Target) -> bool:
