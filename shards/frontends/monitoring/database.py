@@ -74,7 +74,7 @@ class DatabaseProcess:
     @property
     def is_lagging(self) -> bool:
         report = self._standby_report()
-        return report is not None and report.lag_ms > LAG_MS
+        return report is not None and report.lag_ms + self._roles.overdue_ms > LAG_MS
 
     @property
     def lacked_machines(self) -> list[str]:
@@ -116,7 +116,9 @@ class DatabaseProcess:
             if look is None
             else [
                 # This process may have changed its role since its report.
-                one._replace(role=role, silent_ms=0) if one.id == roles.id else one
+                one._replace(role=role, silent_ms=0, lag_ms=one.lag_ms + roles.overdue_ms)
+                if one.id == roles.id
+                else one
                 for one in look.reports
             ]
         )

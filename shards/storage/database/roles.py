@@ -173,6 +173,7 @@ class Roles:
         self.growth: Final = Growth()
         self.follower: Final = KeepingFollower(journal, host, seen, self.growth, settings.kept_bytes)
         self._look_due_ms = 0
+        self._looked_ms = 0
         self._failed_takeover = ""
         """Why the last takeover was not committed, until the journal gets another record. Reads succeed
         while commits wait for a replica, and must not make the process look ready."""
@@ -217,6 +218,14 @@ class Roles:
 
     # --- Reports ------------------------------------------------------------------------------------
 
+    @property
+    def overdue_ms(self) -> int:
+        """For how long a standby's next report has been overdue without a known problem, as when the cache's
+        disk hangs. The standby may be that much further behind than its last report says."""
+        if self.role != STANDBY or self.problem:
+            return 0
+        return max(0, self._clock.monotonic_ms() - self._looked_ms - LOOK_MS)
+
     async def _report(self) -> Look:
         """Reports to the database, and looks at the journal."""
         settings, seen, last, previous = self.settings, self.follower.seen, self.follower.last, self.look
@@ -243,8 +252,9 @@ class Roles:
         )
         self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
         look = self.look = await self._journal.look(report, gone)
+        self._looked_ms = self._clock.monotonic_ms()
         self.follower.check_cluster(look.head)
-        self.growth.note(self._clock.monotonic_ms(), look.size)
+        self.growth.note(self._looked_ms, look.size)
         self._host.looked(self.follower.seen)
         return look
 

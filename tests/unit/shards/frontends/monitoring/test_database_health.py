@@ -49,6 +49,7 @@ def described(*others, size=MIB, **fields):
             "lost_writes": "",
             "takeovers": 1,
             "errors": 0,
+            "overdue_ms": 0,
             "recent_commits_us": [],
             "growth": Growth(),
             "look": Look(HEAD, 0, 1, False, size, [report("p0"), *others]),
@@ -284,10 +285,13 @@ def test_a_process_without_a_node_says_why_it_waits(fields, said):
     assert said in standby_text(described(report("p1", "active"), **fields))
 
 
-@pytest.mark.parametrize(("lag_ms", "problems"), [(100, []), (6000, ["it is far behind"])])
-def test_a_standby_is_ready_only_while_it_keeps_up(lag_ms, problems):
+@pytest.mark.parametrize(
+    ("lag_ms", "overdue_ms", "problems"),
+    [(100, 0, []), (6000, 0, ["it is far behind"]), (100, 6000, ["it is far behind"])],
+)
+def test_a_standby_is_ready_only_while_it_keeps_up(lag_ms, overdue_ms, problems):
     look = Look(HEAD, 0, 1, False, MIB, [report("p0", lag_ms=lag_ms), report("p1", lag_ms=9000)])
-    roles = SimpleNamespace(id=b"p0", role="standby", problem="", look=look)
+    roles = SimpleNamespace(id=b"p0", role="standby", problem="", look=look, overdue_ms=overdue_ms)
     found = standby_checks(DatabaseProcess(roles, str, "quorate"))
     assert [check.problem for check in found if check.problem] == problems
 
