@@ -491,6 +491,21 @@ class Engine:
         effects.wake_in_ms = self._wake_in_ms(now_ms, stepped)
         return effects
 
+    def mark_unanswered(self) -> None:
+        """Logs which calls that take from a queue this engine has not answered. No round may follow.
+
+        During an outage of PostgreSQL, the engine stops with entries that it has not applied. The next engine
+        applies them, and could not know otherwise that the elements which they hand out reached no client.
+        """
+        if self.writer.is_stalled:
+            return
+        for driver in self.groups.values():
+            if driver.leads and driver.applied_inherited:
+                driver.intake.mark_unanswered()
+                if driver.intake.proposals:
+                    self.local_groups.touch(driver)
+        self._advance(self._clock.monotonic_us() // 1000, None)
+
     def _wanted_sync(self, now_ms: int) -> int | None:
         sync_round = self.writer.wanted()
         if sync_round is not None:

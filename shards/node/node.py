@@ -78,6 +78,8 @@ class RunningNode(NamedTuple):
     name: str = ""
     proven: Callable[[int], None] | None = None
     """For a node on a database; see :meth:`Engine.proven`."""
+    mark_unanswered: Callable[[], None] | None = None
+    """See ``Engine.mark_unanswered``. Call it only after the node has stopped, while its store is open."""
 
 
 async def run_node(
@@ -213,6 +215,7 @@ async def _serve(
             cluster=parts.cluster,
             name=config.name,
             proven=parts.proven,
+            mark_unanswered=parts.engine.mark_unanswered,
         )
         task_status.started(running)
 

@@ -126,7 +126,11 @@ async def _run_roles(roles: Roles) -> None:
     except (Refused, Incompatible) as error:
         raise StartError(str(error)) from error
     except (StoreFailed, StoreDamaged) as error:
-        raise NodeFailed(f"the cache failed; a new start rebuilds it from the database: {error}") from error
+        raise _cache_failed(error) from error
+
+
+def _cache_failed(error: Exception) -> NodeFailed:
+    return NodeFailed(f"the cache failed; a new start rebuilds it from the database: {error}")
 
 
 class _Tenure:
@@ -140,6 +144,14 @@ class _Tenure:
         self.running: RunningNode | None = None
         self.has_syncs: Final = threading.Event()
         self.has_ended: Final = threading.Event()
+
+    def mark_unanswered(self) -> None:
+        """After the node has stopped: tells its next run which calls to queues got no answer."""
+        if self.running is not None and self.running.mark_unanswered is not None:
+            try:
+                self.running.mark_unanswered()
+            except (StoreFailed, StoreDamaged) as error:
+                raise _cache_failed(error) from error
 
 
 class _Syncs(SyncRequests):
@@ -204,6 +216,7 @@ class _Host:
                         running = tenure.running = await nursery.start(run)
                         nursery.start_soon(beside, running)
                         nursery.start_soon(self._hang_with_disk)
+                tenure.mark_unanswered()
             finally:
                 tenure.has_ended.set()
 

@@ -271,6 +271,27 @@ def test_an_element_returns_if_it_is_granted_after_the_client_has_ended_its_sess
     assert scene.left() == ["a"]
 
 
+@pytest.mark.parametrize("comes_back", [False, True])
+def test_an_element_is_delivered_once_if_its_offer_outlasts_a_stopped_engine(comes_back):
+    scene = Scene()
+    (task,) = scene.take()
+    for node in scene.rest:
+        scene.cluster.set_frozen(node, True)
+    scene.begin(scene.outside, scene.outside.queue(QUEUE).offer("a"))
+    scene.run(50)
+    scene.cluster.up[scene.former].engine.mark_unanswered()
+    scene.run(200)  # The log becomes durable. Without a quorum, nothing is answered.
+    scene.cluster.crash(scene.former)
+    if not comes_back:
+        scene.inside.die()
+    for node in scene.rest:
+        scene.cluster.set_frozen(node, False)
+    if comes_back:
+        assert scene.outcome(task) == "a"
+        scene.inside.die()
+    assert scene.left() == ([] if comes_back else ["a"])
+
+
 def test_any_number_of_elements_returns():
     scene, elements = Scene(), list(range(WITHDRAWALS_MAX + 100))
     scene.take(len(elements))

@@ -373,6 +373,13 @@ class Intake:
         if ends:
             self._mark_abandoned([session.number])
 
+    def mark_unanswered(self) -> None:
+        """Queues the records that mark all unanswered calls that take from a queue, because this leader will
+        answer no more. It must have applied all entries of previous leaders."""
+        applier = self._applying.opened
+        if applier is not None and applier.level >= LEVEL_OF_UNDELIVERED:
+            self._mark_abandoned(list(applier.session_table.alive))
+
     def _mark_abandoned(self, numbers: Sequence[int]) -> None:
         applier = self._applier
         unapplied: dict[bytes, list[Record]] = {}

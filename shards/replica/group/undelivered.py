@@ -291,12 +291,12 @@ class Undelivered:
 
 
 def abandoned(applier: Applier, session: Session, unapplied: Iterable[Record]) -> list[Unsent]:
-    """Returns the records that mark all unanswered TAKEs of a session whose client accepts no more grants,
-    because its lease is over. ``unapplied`` has the records that are proposed but not applied. The leader
-    must have applied all entries of previous leaders."""
+    """Returns the records that mark all unanswered TAKEs and POLLs of a session. Either its lease must be
+    over, or this leader must answer no more. ``unapplied`` has the records that are proposed but not applied.
+    The leader must have applied all entries of previous leaders."""
     proposed: dict[int, set[int]] = {}
     for record in unapplied:
-        if type(record) is not Command or record.type != QueueMachine.TYPE or record.op != Op.TAKE:
+        if type(record) is not Command or record.type != QueueMachine.TYPE or not takes_element(record):
             continue
         if applier.session_table.registration(record) == session.number:
             proposed.setdefault(record.slot, set()).add(record.sequence)
