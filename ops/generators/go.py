@@ -61,8 +61,12 @@ def _optional(fields: Iterable[Field]) -> list[Field]:
     return [one for one in fields if one.label == "optional"]
 
 
+def _encoding(field: Field) -> str:
+    return "note" if field.name in rules.NOTES else field.type
+
+
 def _table(fields: Iterable[Field]) -> str:
-    rows = (f'{{"{_option(one)}", {one.number}, "{one.type}"}}' for one in fields)
+    rows = (f'{{"{_option(one)}", {one.number}, "{_encoding(one)}"}}' for one in fields)
     return f"[]parameter{{{', '.join(rows)}}}"
 
 
@@ -295,6 +299,8 @@ class _Writer:
         parts += [f"splits: {one.number}" for one in fields if one.name == method.splits]
         parts += [f"position: {one.number}" for one in self._messages[method.response].fields[1:2]]
         parts += [f"options: {_table(_optional(fields))}"] * bool(_optional(fields))
+        if added := [f'"{_option(one)}": {one.since}' for one in fields if one.since]:
+            parts.append(f"since: map[string]int64{{{', '.join(added)}}}")
         if found := rules.comparison(self._schema, service, method):
             reader = f"&method{service.name}_{camel(found.reader.name)}"
             parts.append(f"compares: &comparison{{{reader}, {found.within}, {found.key}, {found.value}}}")

@@ -37,6 +37,9 @@ DROPPED: Final = frozenset(
     }
 )
 """Arguments that only make sense in Python. Without ``default``, a missing result is absent."""
+NOTES: Final = ("error",)
+"""Optional texts that only inform people, and so must never make a call fail. Clients repair and shorten
+them, and an older service may ignore them."""
 RESERVED: Final = frozenset(
     {
         "target",
@@ -383,6 +386,14 @@ MESSAGES: Final = (
                 "state", "str", doc="The service's link to the cluster: `connected`, `suspended` or `lost`."
             ),
             Field("outage", "str", doc="Why the service reaches no node; empty if it reaches one."),
+            Field(
+                "api_version",
+                "int",
+                doc=(
+                    "Some request fields name the `api_version` that they need. A service with a lower one "
+                    "ignores them and still runs the call, so check this first. It is 0 up to release 0.9.0."
+                ),
+            ),
         ],
         "A promise. One answers each ping, and one comes unasked when a grant is lost.",
     ),

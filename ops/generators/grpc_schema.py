@@ -49,7 +49,9 @@ _WORDS: Final = (
 def files() -> dict[Path, str]:
     """Returns the text of each file that follows from the schema."""
     schema = Reader().read()
-    specification.number(schema, load())
+    committed = load()
+    specification.number(schema, committed)
+    specification.mark_new_fields(schema, committed)
     return specification.files(schema) | go.files(schema) | java.files(schema)
 
 

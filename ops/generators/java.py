@@ -98,7 +98,7 @@ public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) 
                 if (Thread.currentThread().isInterrupted()) throw error;
                 Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
                 try {
-                    task.fail(Option.retryIn(retryIn));
+                    task.fail(Option.retryIn(retryIn), Option.error(QuorateException.describe(error)));
                 } finally {
                     if (error instanceof Error fatal) throw fatal;
                 }
@@ -289,7 +289,10 @@ class _Writer:
         return self.doc(doc, tags), parameters
 
     def argument(self, field: Field, splits: str = "", *, is_inherited: bool = False) -> str:
-        name, start = _name(field.name), f"{field.number}, {self.codec(field.type)}"
+        codec = "Codec.NOTE" if field.name in rules.NOTES else self.codec(field.type)
+        name, start = _name(field.name), f"{field.number}, {codec}"
+        if field.since:
+            return f'.optionSince({field.since}, {start}, "{name}")'
         if field.label == "optional" or is_inherited:
             return f'.option({start}, "{name}")'
         if field.label == "one":

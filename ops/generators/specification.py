@@ -10,8 +10,19 @@ from typing import Final
 
 import msgspec
 
+from quorate.ops.generators.grpc_rules import NOTES
 from quorate.ops.generators.model import Unsupported
-from quorate.router.languages.schema import FILE, PACKAGE, SCALARS, Message, Schema, Service, camel, streams
+from quorate.router.languages.schema import (
+    FILE,
+    PACKAGE,
+    SCALARS,
+    Field,
+    Message,
+    Schema,
+    Service,
+    camel,
+    streams,
+)
 
 PROTO: Final = FILE.parent / "proto" / "quorate" / "v1" / "quorate_generated.proto"
 HEAD: Final = f"""\
@@ -51,6 +62,29 @@ def number(schema: Schema, committed: Schema) -> None:
         numbers = {} if before is None else {field.name: field.number for field in before.fields}
         for field in message.fields:
             field.number = numbers.setdefault(field.name, max(numbers.values(), default=0) + 1)
+
+
+def mark_new_fields(schema: Schema, committed: Schema) -> None:
+    """Gives the next API version to each field that is new in a message which clients already send.
+
+    Go and Java refuse to send such a field to an older service. They check only the optional arguments of
+    calls with one response, so a new field in any other place raises Unsupported."""
+    methods = [method for service in committed.services for method in service.methods]
+    checked = {method.request for method in methods if method.kind in ("plain", "taking")}
+    sent = Dependencies(committed).of(*(method.request for method in methods))
+    next_version = committed.api_version() + 1
+    for name in sorted(sent & schema.messages.keys()):
+        versions = {field.name: field.since for field in committed.messages[name].fields}
+        for field in schema.messages[name].fields:
+            if field.name in versions:
+                field.since = versions[field.name]
+            elif name not in checked or field.label != "optional":
+                raise Unsupported(
+                    f"an older service would silently ignore {name}.{field.name}. Add a method instead, or "
+                    f"make Go and Java check `api_version` there. If {name} is new: git restore {FILE}"
+                )
+            elif field.name not in NOTES:
+                field.since = next_version
 
 
 def _promises(schema: Schema) -> Iterator[str]:
@@ -121,10 +155,15 @@ def _service(service: Service) -> str:
     return commented(service.doc, "// ") + f"service {service.name}Service {{\n" + "\n".join(methods) + "}\n"
 
 
+def _field_comment(field: Field) -> str:
+    needs = f"Needs `api_version` {field.since}: an older service ignores it." if field.since else ""
+    return " ".join(filter(None, (field.doc, _UNITS.get(field.type), needs)))
+
+
 def _message(message: Message) -> str:
     is_union = message.role == "union"
     body = "".join(
-        commented(f"{field.doc} {_UNITS.get(field.type, '')}".strip(), "  // ")
+        commented(_field_comment(field), "  // ")
         + f"  {'' if is_union else _LABELS[field.label]}{SCALARS.get(field.type, field.type)} {field.name}"
         + f" = {field.number};\n"
         for field in message.fields

@@ -38,6 +38,8 @@ class Field(msgspec.Struct, omit_defaults=True):
     label: Label = "one"
     number: int = 0
     doc: str = ""
+    since: int = 0
+    """The API version that added it to an existing request. An older service would silently ignore it."""
 
 
 class Message(msgspec.Struct, omit_defaults=True):
@@ -90,6 +92,10 @@ class Schema(msgspec.Struct, omit_defaults=True):
     errors: dict[str, str]
     """Each kind of error, with the more general kind that it belongs to; empty if there is none."""
     error_docs: dict[str, str] = {}
+
+    def api_version(self) -> int:
+        """The number that a service reports, so that clients know which request fields it understands."""
+        return max(field.since for message in self.messages.values() for field in message.fields)
 
 
 def camel(name: str) -> str:

@@ -7,15 +7,17 @@ import re
 import shutil
 import subprocess
 
+import msgspec
 import pytest
 from google.protobuf import descriptor_pb2
 
 import quorate.blocking
 from quorate.ops.generators.model import Unsupported
-from quorate.ops.generators.specification import number
+from quorate.ops.generators.specification import mark_new_fields, number
 from quorate.primitives.registry import TYPES
-from quorate.router.languages.schema import Field, load
+from quorate.router.languages.schema import FILE, Field, Schema, load
 from quorate.shards.frontends.api.messages import describe
+from tests.compat.former import take_former_release
 from tests.etcd.installing import INSTALLED
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S
@@ -55,6 +57,32 @@ def test_a_new_field_changes_no_number_and_a_lost_one_is_refused():
     fields[2].name = "renamed"
     with pytest.raises(Unsupported, match=r"MapServicePutRequest\.key"):
         number(schema, load())
+
+
+def test_each_option_that_release_0_9_lacks_needs_a_later_api_version(tmp_path):
+    file = take_former_release(tmp_path, "2cee5d30") / FILE.relative_to(FILE.parents[2])
+    expected = load()
+    mark_new_fields(expected, msgspec.json.decode(file.read_bytes(), type=Schema))
+    for name, message in load().messages.items():
+        for field, marked in zip(message.fields, expected.messages[name].fields, strict=True):
+            assert field.since >= marked.since, (name, field.name)
+
+
+def test_a_new_option_raises_the_api_version_and_earlier_ones_keep_theirs():
+    schema = load()
+    fields = schema.messages["MapServicePutRequest"].fields
+    before = [field.since for field in fields]
+    fields.append(Field("new", "int", "optional"))
+    mark_new_fields(schema, load())
+    assert [field.since for field in fields] == [*before, load().api_version() + 1]
+
+
+@pytest.mark.parametrize("name", ["MapTarget", "MapServiceWatchRequest", "Put", "SessionServiceOpenRequest"])
+def test_a_new_field_that_clients_would_not_check_is_refused(name):
+    schema = load()
+    schema.messages[name].fields.append(Field("new", "int", "optional"))
+    with pytest.raises(Unsupported, match=rf"silently ignore {name}\.new"):
+        mark_new_fields(schema, load())
 
 
 @pytest.mark.long("languages")

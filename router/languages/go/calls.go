@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -13,6 +14,7 @@ const (
 	firstField  = 1 // The target of a request, the session of a target, and the result of a response.
 	partBytes   = 1 << 20
 	partMembers = 10_000
+	noteRunes   = 1000 // More than the cluster keeps of an error's text.
 )
 
 // Option is an optional argument. Each call lists those it takes, and fails with [ErrInvalidArgument] for
@@ -41,6 +43,25 @@ type method struct {
 	splits, position          int  // The fields of a list that may be divided, and of a watch's position.
 	options                   []parameter
 	compares                  *comparison // Nil unless it looks for a value.
+
+	since map[string]int64 // The API version of each option that is newer than the method.
+}
+
+// requirement is the API version that an option needs. An older service would silently ignore the option.
+type requirement struct {
+	apiVersion   int64
+	option, path string
+}
+
+func (r *requirement) include(other requirement) {
+	if other.apiVersion > r.apiVersion {
+		*r = other
+	}
+}
+
+func (r *requirement) unmet() *Error {
+	return failure(ErrUpgradeNeeded, RetrySafe, fmt.Sprintf("the proxy or node is older than this client, and "+
+		"does not know the option %s of %s: upgrade it, or leave the option out", r.option, r.path), nil)
 }
 
 func putOptions(w *writer, of string, parameters []parameter, options []Option) {
@@ -60,6 +81,8 @@ func putOption(w *writer, n int, kind string, value any) bool {
 		putKey(w, n, value)
 	case kind == "value":
 		putValue(w, n, value)
+	case kind == "note": // A text that only informs people must not make its call fail.
+		putStr(w, n, strings.ToValidUTF8(fmt.Sprintf("%.*s", noteRunes, value), "?"))
 	case kind == "int" && it.CanInt():
 		putInt(w, n, it.Int())
 	case (kind == "str" || kind == "bytes" || kind == "position") && it.Kind() == reflect.String:
@@ -105,6 +128,7 @@ type request struct {
 	method *method
 	limit  *time.Duration // A task's new timeout.
 	steps  []*request
+	needs  requirement
 }
 
 // Step is a call for [Client.Transact], and then has its result. It is not for concurrent use.
@@ -145,6 +169,9 @@ func newStep[T any](h *handle, m *method, options []Option, get func(field, *T))
 	}
 	putBytes(&s.writer, firstField, h.target)
 	putOptions(&s.writer, m.path, m.options, options)
+	for _, o := range options {
+		s.needs.include(requirement{m.since[o.name], o.name, m.path})
+	}
 	return s
 }
 
@@ -311,6 +338,7 @@ func (h *Client) Transact(ctx context.Context, steps ...AnyStep) error {
 		}
 		data, err := r.asStep(ctx)
 		all.fail(err)
+		all.needs.include(r.needs)
 		putStr(&all.writer, callMethod, r.method.path)
 		putBytes(&all.writer, callRequest, data)
 		all.enclose(transactRequestSteps, start)

@@ -280,7 +280,7 @@ func (h Map[K, V]) Contains(ctx context.Context, key K, options ...Option) (bool
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
-var methodMap_Put = method{path: "/quorate.v1.MapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodMap_Put = method{path: "/quorate.v1.MapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // Put is [Map.Put] as a step.
 func (h MapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64] {
@@ -298,7 +298,7 @@ func (h Map[K, V]) Put(ctx context.Context, key K, value V, options ...Option) (
 	return h.Step().Put(key, value, options...).run(ctx)
 }
 
-var methodMap_GetAndPut = method{path: "/quorate.v1.MapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodMap_GetAndPut = method{path: "/quorate.v1.MapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // GetAndPut is [Map.GetAndPut] as a step.
 func (h MapSteps[K, V]) GetAndPut(key K, value V, options ...Option) OptionalStep[Entry[V]] {
@@ -315,7 +315,7 @@ func (h Map[K, V]) GetAndPut(ctx context.Context, key K, value V, options ...Opt
 	return h.Step().GetAndPut(key, value, options...).find(ctx)
 }
 
-var methodMap_PutIfAbsent = method{path: "/quorate.v1.MapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodMap_PutIfAbsent = method{path: "/quorate.v1.MapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // PutIfAbsent is [Map.PutIfAbsent] as a step.
 func (h MapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[bool] {
@@ -332,7 +332,7 @@ func (h Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...O
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
+var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // Replace is [Map.Replace] as a step.
 func (h MapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -350,7 +350,7 @@ func (h Map[K, V]) Replace(ctx context.Context, key K, value V, revision int64, 
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
+var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [Map.CompareAndSet] as a step.
 func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -441,7 +441,7 @@ func (h Map[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (bool, 
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
 
-var methodMap_Increment = method{path: "/quorate.v1.MapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
+var methodMap_Increment = method{path: "/quorate.v1.MapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithTTL": 1, "WithSession": 1, "WithKeepLifetime": 1}}
 
 // Increment is [Map.Increment] as a step.
 func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
@@ -463,7 +463,7 @@ func (h Map[K, V]) Increment(ctx context.Context, key K, options ...Option) (int
 	return h.Step().Increment(key, options...).run(ctx)
 }
 
-var methodMap_AddOnce = method{path: "/quorate.v1.MapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodMap_AddOnce = method{path: "/quorate.v1.MapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
 
 // AddOnce is [Map.AddOnce] as a step.
 func (h MapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added] {
@@ -565,7 +565,7 @@ func (h Map[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (ma
 	return h.Step().GetMany(keys, options...).run(ctx)
 }
 
-var methodMap_PutMany = method{path: "/quorate.v1.MapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}}
+var methodMap_PutMany = method{path: "/quorate.v1.MapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
 
 // PutMany is [Map.PutMany] as a step.
 func (h MapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}] {
@@ -2740,7 +2740,7 @@ func (h *Task[V]) Complete(ctx context.Context) (bool, error) {
 	return h.Step().Complete().run(ctx)
 }
 
-var methodTask_Fail = method{path: "/quorate.v1.TaskService/Fail", ends: true, options: []parameter{{"WithRetryIn", 2, "seconds"}, {"WithError", 3, "str"}}}
+var methodTask_Fail = method{path: "/quorate.v1.TaskService/Fail", ends: true, options: []parameter{{"WithRetryIn", 2, "seconds"}, {"WithError", 3, "note"}}}
 
 // Fail is [Task.Fail] as a step.
 func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
@@ -4640,7 +4640,7 @@ func (h SortedMap[K, V]) Contains(ctx context.Context, key K, options ...Option)
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
-var methodSortedMap_Put = method{path: "/quorate.v1.SortedMapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodSortedMap_Put = method{path: "/quorate.v1.SortedMapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // Put is [SortedMap.Put] as a step.
 func (h SortedMapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64] {
@@ -4658,7 +4658,7 @@ func (h SortedMap[K, V]) Put(ctx context.Context, key K, value V, options ...Opt
 	return h.Step().Put(key, value, options...).run(ctx)
 }
 
-var methodSortedMap_GetAndPut = method{path: "/quorate.v1.SortedMapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodSortedMap_GetAndPut = method{path: "/quorate.v1.SortedMapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // GetAndPut is [SortedMap.GetAndPut] as a step.
 func (h SortedMapSteps[K, V]) GetAndPut(key K, value V, options ...Option) OptionalStep[Entry[V]] {
@@ -4675,7 +4675,7 @@ func (h SortedMap[K, V]) GetAndPut(ctx context.Context, key K, value V, options 
 	return h.Step().GetAndPut(key, value, options...).find(ctx)
 }
 
-var methodSortedMap_PutIfAbsent = method{path: "/quorate.v1.SortedMapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodSortedMap_PutIfAbsent = method{path: "/quorate.v1.SortedMapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // PutIfAbsent is [SortedMap.PutIfAbsent] as a step.
 func (h SortedMapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[bool] {
@@ -4692,7 +4692,7 @@ func (h SortedMap[K, V]) PutIfAbsent(ctx context.Context, key K, value V, option
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
+var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // Replace is [SortedMap.Replace] as a step.
 func (h SortedMapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -4710,7 +4710,7 @@ func (h SortedMap[K, V]) Replace(ctx context.Context, key K, value V, revision i
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
+var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [SortedMap.CompareAndSet] as a step.
 func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -4801,7 +4801,7 @@ func (h SortedMap[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
 
-var methodSortedMap_Increment = method{path: "/quorate.v1.SortedMapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
+var methodSortedMap_Increment = method{path: "/quorate.v1.SortedMapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithTTL": 1, "WithSession": 1, "WithKeepLifetime": 1}}
 
 // Increment is [SortedMap.Increment] as a step.
 func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
@@ -4823,7 +4823,7 @@ func (h SortedMap[K, V]) Increment(ctx context.Context, key K, options ...Option
 	return h.Step().Increment(key, options...).run(ctx)
 }
 
-var methodSortedMap_AddOnce = method{path: "/quorate.v1.SortedMapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
+var methodSortedMap_AddOnce = method{path: "/quorate.v1.SortedMapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
 
 // AddOnce is [SortedMap.AddOnce] as a step.
 func (h SortedMapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added] {
@@ -4925,7 +4925,7 @@ func (h SortedMap[K, V]) GetMany(ctx context.Context, keys []K, options ...Optio
 	return h.Step().GetMany(keys, options...).run(ctx)
 }
 
-var methodSortedMap_PutMany = method{path: "/quorate.v1.SortedMapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}}
+var methodSortedMap_PutMany = method{path: "/quorate.v1.SortedMapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
 
 // PutMany is [SortedMap.PutMany] as a step.
 func (h SortedMapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}] {

@@ -79,6 +79,7 @@ const openResponseHeld = 4
 const openResponseHeldUntil = 5
 const openResponseState = 6
 const openResponseOutage = 7
+const openResponseApiVersion = 8
 
 const batchRequestSession = 1
 const batchRequestCalls = 2

@@ -42,6 +42,7 @@ type session struct {
 	ended          error
 	state          State
 	outage         string // Why the service reaches no node.
+	apiVersion     int64
 	leases         map[int64]*Lease
 	calls          map[int64]*call
 	urgent, queued []*call // Only the latter wait while too much is under way.
@@ -243,6 +244,8 @@ func (s *session) receivePromise() error {
 			if s.id == "" {
 				s.id = string(f.data)
 			}
+		case openResponseApiVersion:
+			getInt(f, &s.apiVersion)
 		case openResponseState:
 			s.state = State(f.data)
 		case openResponseClock:
@@ -275,6 +278,10 @@ func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte
 	if s.ended != nil || r.lease != nil && r.lease.settled && r.method.ends {
 		s.mu.Unlock()
 		return nil, errUnsent
+	}
+	if r.needs.apiVersion > s.apiVersion {
+		s.mu.Unlock()
+		return nil, r.needs.unmet()
 	}
 	r.prepare(false)
 	s.lastID++

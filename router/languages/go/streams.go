@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"slices"
@@ -159,10 +160,19 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 				func() {
 					hasReturned := false
 					defer func() { // If these calls fail, the service releases it after a timeout.
+						reason, panicked := "the worker called runtime.Goexit", recover()
+						if panicked != nil {
+							reason = fmt.Sprint("panic: ", panicked)
+						}
 						if !hasReturned && task.Valid() { // Or one task could crash workers for ever.
-							task.briefly(func(ctx context.Context) (bool, error) { return task.Fail(ctx) })
+							task.briefly(func(ctx context.Context) (bool, error) {
+								return task.Fail(ctx, WithError(reason))
+							})
 						}
 						task.Release()
+						if panicked != nil {
+							panic(panicked) // The stack still has the frames of the first panic.
+						}
 					}()
 					more = yield(task, nil)
 					hasReturned = true

@@ -19,6 +19,7 @@ from quorate.primitives.wire.unreadable import Unreadable
 from quorate.router.languages.schema import PACKAGE, SCALARS, Field, Message, camel, load, streams
 
 SCHEMA: Final = load()
+API_VERSION: Final = SCHEMA.api_version()
 MEMBERS_MAX: Final = 16_384
 """The most members of a list in a request."""
 ABSENT: Final[Any] = object()

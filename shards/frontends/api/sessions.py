@@ -26,7 +26,7 @@ from quorate.router.client.client import Client
 from quorate.router.session.node_requests import unreachable
 from quorate.shards.engine.access.standing import Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
-from quorate.shards.frontends.api.messages import encode
+from quorate.shards.frontends.api.messages import API_VERSION, encode
 
 DRIFT: Final = 0.98
 """The part of a time that is promised, since clocks drift."""
@@ -202,6 +202,7 @@ class Session:
                 until=self._their_us + int(self.timeout_s * DRIFT * 1e6),
                 state=state,
                 outage=unreachable(failures) if failures and state != "connected" else "",
+                api_version=API_VERSION,
             )
         )
 

@@ -768,7 +768,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
-                .option(6, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -785,7 +785,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
-                .option(6, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
@@ -803,7 +803,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
-                .option(6, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -821,7 +821,7 @@ public final class DistributedMap<K, V> {
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.SECONDS, "ttl")
                 .option(6, Codec.BOOL, "session")
-                .option(7, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -842,8 +842,8 @@ public final class DistributedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
-                .option(6, Codec.BOOL, "session")
-                .option(7, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 6, Codec.BOOL, "session")
+                .optionSince(1, 7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .compares(v, 0, 2, 3,
                     new Comparison.Reader("/quorate.v1.MapService/Get", 3, false))
@@ -933,9 +933,9 @@ public final class DistributedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "n")
                 .option(4, Codec.BOOL, "create")
-                .option(5, Codec.SECONDS, "ttl")
-                .option(6, Codec.BOOL, "session")
-                .option(7, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 5, Codec.SECONDS, "ttl")
+                .optionSince(1, 6, Codec.BOOL, "session")
+                .optionSince(1, 7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -957,8 +957,8 @@ public final class DistributedMap<K, V> {
                 .put(2, k, key, "key")
                 .put(3, k, member, "member")
                 .option(4, Codec.SECONDS, "ttl")
-                .option(5, Codec.BOOL, "session")
-                .option(6, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 5, Codec.BOOL, "session")
+                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Wire.ofAdded()));
         }
@@ -1044,8 +1044,8 @@ public final class DistributedMap<K, V> {
             return new Request(target, "/quorate.v1.MapService/PutMany", Request.Mode.WRITE, options)
                 .split(2, Wire.ofKeyValuePair(k, v), items.entrySet())
                 .option(3, Codec.SECONDS, "ttl")
-                .option(4, Codec.BOOL, "session")
-                .option(5, Codec.BOOL, "keepLifetime")
+                .optionSince(1, 4, Codec.BOOL, "session")
+                .optionSince(1, 5, Codec.BOOL, "keepLifetime")
                 .step(in -> null);
         }
 

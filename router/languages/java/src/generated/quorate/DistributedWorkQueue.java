@@ -316,7 +316,7 @@ public final class DistributedWorkQueue<V> {
                     if (Thread.currentThread().isInterrupted()) throw error;
                     Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
                     try {
-                        task.fail(Option.retryIn(retryIn));
+                        task.fail(Option.retryIn(retryIn), Option.error(QuorateException.describe(error)));
                     } finally {
                         if (error instanceof Error fatal) throw fatal;
                     }

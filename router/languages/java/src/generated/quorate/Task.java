@@ -201,7 +201,7 @@ public final class Task<V> extends Held {
         public Step<Boolean> fail(Option... options) {
             return new Request(target, "/quorate.v1.TaskService/Fail", Request.Mode.WRITE, options)
                 .option(2, Codec.SECONDS, "retryIn")
-                .option(3, Codec.STR, "error")
+                .option(3, Codec.NOTE, "error")
                 .ends(List.of(Task.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

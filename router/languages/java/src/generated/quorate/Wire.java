@@ -38,6 +38,7 @@ final class Wire {
     static final int OPEN_RESPONSE_HELD_UNTIL = 5;
     static final int OPEN_RESPONSE_STATE = 6;
     static final int OPEN_RESPONSE_OUTAGE = 7;
+    static final int OPEN_RESPONSE_API_VERSION = 8;
     static final int BATCH_REQUEST_SESSION = 1;
     static final int BATCH_REQUEST_CALLS = 2;
     static final int BATCH_RESPONSE_RESULTS = 1;

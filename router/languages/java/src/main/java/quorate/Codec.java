@@ -15,6 +15,11 @@ record Codec<T>(Function<T, Object> write, BiFunction<Object, Fields, T> read) {
     static final Codec<byte[]> BYTES =
         new Codec<>(it -> it, (it, in) -> it == null ? new byte[0] : (byte[]) it);
     static final Codec<String> STR = BYTES.as(Codec::utf8, it -> new String(it, UTF_8));
+    /** More than the cluster keeps of an error's text. */
+    private static final int NOTE_CHARS = 1000;
+    /** A text that only informs people. It is repaired and shortened, so that it cannot fail its call. */
+    static final Codec<String> NOTE = new Codec<>(
+        it -> (it == null ? "" : it.substring(0, Math.min(it.length(), NOTE_CHARS))).getBytes(UTF_8), null);
     static final Codec<Duration> SECONDS = new Codec<>(
         it -> it.equals(Quorate.FOREVER) ? Double.POSITIVE_INFINITY : it.getSeconds() + it.getNano() / 1e9,
         (it, in) -> duration(it == null ? 0 : (Double) it));

@@ -117,6 +117,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
             for (var sought : one.comparisons) { // A listing may be long.
                 if (!sought.reader().lists()) all.comparisons.add(sought.inStep(at));
             }
+            all.require(one.needs);
             all.ended.addAll(one.ended);
             all.limited.putAll(one.limited);
             all.fields.put(Wire.STEPS, Codec.FIELDS, Session.call(one.path, step.parts.get(0).bytes()));

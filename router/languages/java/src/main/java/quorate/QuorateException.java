@@ -77,4 +77,13 @@ public class QuorateException extends RuntimeException {
         error.index = in.one(Wire.ERROR_INDEX, Codec.INT);
         return error.because(in.optional(Wire.ERROR_CAUSE, Codec.ERROR));
     }
+
+    /** The text of a worker's exception, or only its class if {@code toString} fails. */
+    static String describe(Throwable error) {
+        try {
+            return error.toString();
+        } catch (RuntimeException | VirtualMachineError unprintable) {
+            return error.getClass().getName();
+        }
+    }
 }

@@ -18,6 +18,17 @@ final class Request {
     /** One request on the wire, and how many members of a divided list came before it. */
     record Part(byte[] bytes, int before) {}
 
+    /** The API version that an option needs. An older service would silently ignore the option. */
+    record Requirement(int apiVersion, String option, String path) {
+        static final Requirement NONE = new Requirement(0, "", "");
+
+        QuorateException unmet() {
+            return new UpgradeNeededException("the proxy or node is older than this client, and does not know"
+                + " the option " + option + " of " + path + ": upgrade it, or leave the option out",
+                Retry.SAFE);
+        }
+    }
+
     enum Mode { READ, WRITE, TAKE, PULL }
 
     private static final int PART_BYTES = 1 << 20, PART_MEMBERS = 10_000;
@@ -35,6 +46,7 @@ final class Request {
     private final Map<String, Object> named = new HashMap<>();
     private final List<byte[]> members = new ArrayList<>();
     Duration timeout;
+    Requirement needs = Requirement.NONE;
     /** The only session in which the call makes sense; null if any will do. */
     Session session;
     /** Whether the result is just false if that session is over. */
@@ -78,6 +90,16 @@ final class Request {
 
     <T> Request option(int number, Codec<T> codec, String name) {
         return options.left.containsKey(name) ? put(number, codec, options.take(name, codec), name) : this;
+    }
+
+    /** For an option that is newer than its method. */
+    <T> Request optionSince(int apiVersion, int number, Codec<T> codec, String name) {
+        if (options.left.containsKey(name)) require(new Requirement(apiVersion, name, path));
+        return option(number, codec, name);
+    }
+
+    void require(Requirement other) {
+        if (other.apiVersion > needs.apiVersion) needs = other;
     }
 
     <T> Request putAll(int number, Codec<T> codec, Iterable<? extends T> values) {

@@ -69,7 +69,7 @@ final class Session {
     private final ClientCall<byte[], byte[]> pings;
     private final Future<?> ticker;
     private ClientCall<byte[], byte[]> batch;
-    private long until, lastId, weight, taking, unsent;
+    private long until, lastId, weight, taking, unsent, apiVersion;
     /** The time since a call in {@code weight} was answered, or that was low. */
     private long stalled;
     volatile boolean isOver;
@@ -191,6 +191,7 @@ final class Session {
         if (isOpen) link.enter(state);
         if (id != null) return;
         id = in.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
+        apiVersion = in.one(Wire.OPEN_RESPONSE_API_VERSION, Codec.INT);
         batch = openBatch(this::broke);
         // Empty calls find a balancer that sends some of them to nodes without this session.
         probes = link.endpoints.isDirect ? PROBES : 0;
@@ -224,6 +225,10 @@ final class Session {
         int size = 0;
         for (var calls = queue.iterator(); calls.hasNext(); calls.remove()) {
             var call = calls.next();
+            if (call.request.needs.apiVersion() > apiVersion) {
+                call.finish(call.request.needs.unmet());
+                continue;
+            }
             if (call.waits() && taking > TAKING_BYTES) {
                 var text = "too many calls wait to take, acquire or see a change";
                 call.finish(new OverloadedException(text, Retry.SAFE));
