@@ -282,6 +282,7 @@ class Roles:
         """Follows the journal until this process has taken over."""
         follower, now_ms = self.follower, self._clock.monotonic_ms
         heard_ms, has_failed = now_ms(), False
+        is_load_logged = False
         # After an outage the active process needs time to reach the database again, and its cache is warm.
         counted_ms = max(0, self.settings.takeover_ms - RETURN_MS)
         while True:
@@ -309,6 +310,9 @@ class Roles:
                 if taken is not None:
                     return taken
                 if follower.is_behind:
+                    if self.role == LOADING and not is_load_logged:
+                        is_load_logged = True
+                        self._host.changed("this process is loading its cache from the database", False)
                     await self._host.sleep(0)
                     continue
                 if follower.is_whole and self.role == LOADING:
