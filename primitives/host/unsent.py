@@ -69,7 +69,10 @@ class UnsentMarks:
         session = self._sessions.in_slot(record.slot, record.number)
         if session is None or record.slot not in session.dedups:
             return encode_answer(Code.SESSION_LOST, revision)
+        dedup = session.dedups[record.slot]
         for sequence in record.sequences:
+            if sequence > dedup.last:
+                continue  # The log refused the call. Its next copy is no retry, and would leave the mark.
             self._tables.begin()
             self._table(record.slot).put(_KEY.pack(record.number, sequence), _MARKED)
         return encode_answer(Code.OK, revision)

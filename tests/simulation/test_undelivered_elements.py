@@ -10,11 +10,12 @@ import pytest
 from quorate.primitives.errors import SessionLost
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_UNDELIVERED
 from quorate.primitives.wire.ids import GroupId
-from quorate.primitives.wire.records import Kind, decode_entry
+from quorate.primitives.wire.records import Kind, Unsent, decode_entry, encode_unsent
 from quorate.raftgroup.types import EntryKind, Index
 from quorate.router.slots import slot_of_name
 from quorate.shards.replica.group.proposals import ENTRY_COMMANDS_MAX
 from quorate.shards.replica.group.undelivered import WITHDRAWALS_MAX, takes_element
+from quorate.shards.replica.interfaces.requests import NO_REPLY
 from quorate.shards.replica.system.levels import Levels
 from quorate.shards.replica.system.records import begin_move_record, create_group_record
 from tests.helpers.chance import TIMES
@@ -290,6 +291,21 @@ def test_an_element_is_delivered_once_if_its_offer_outlasts_a_stopped_engine(com
         assert scene.outcome(task) == "a"
         scene.inside.die()
     assert scene.left() == ([] if comes_back else ["a"])
+
+
+def test_a_mark_has_no_effect_on_a_take_that_is_executed_after_it():
+    """A stopping engine marks a proposed take. The log may refuse that copy, and the client sends another."""
+    scene = Scene()
+    scene.offer("a")
+    applier, slot = scene.driver.applier, scene.slot
+    for session in applier.session_table.alive.values():
+        if (dedup := session.dedups.get(slot)) is not None:
+            mark = Unsent(slot, applier.slots.epochs[slot], dedup.session, [dedup.last + 1])
+            scene.driver.intake.proposals.add(encode_unsent(mark), mark, NO_REPLY)
+    (task,) = scene.take()
+    assert scene.outcome(task) == "a"
+    scene.inside.die()
+    assert scene.left() == []
 
 
 def test_any_number_of_elements_returns():
