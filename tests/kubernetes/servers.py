@@ -58,12 +58,16 @@ class Client:
 
     def __call__(self, method: str, path: str, body: Object | None = None, media: str = "json") -> Object:
         """Raises urllib.error.URLError, whose kind HTTPError has the ``code`` of a refusal."""
+        found: Object = json.loads(self.text(method, path, body, media))
+        return found
+
+    def text(self, method: str, path: str, body: Object | None = None, media: str = "json") -> str:
+        """The answer to a request, not parsed."""
         headers = {"authorization": f"Bearer {TOKEN}", "content-type": f"application/{media}"}
         content = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(f"{self._url}{path}", content, headers, method=method)
         with urllib.request.urlopen(request, timeout=10, context=self._tls) as answer:
-            found: Object = json.load(answer)
-            return found
+            return answer.read().decode()
 
 
 class Servers:
@@ -170,8 +174,9 @@ class Servers:
                 time.sleep(0.5)
 
     def _is_ready(self) -> bool:
+        """The controller manager exits unless the API server passes this check within 10 s."""
         try:
-            return bool(self.api("GET", "/apis/rbac.authorization.k8s.io/v1/clusterroles/view"))
+            return self.api.text("GET", "/healthz") == "ok"
         except OSError:
             return False
 
