@@ -217,6 +217,8 @@ func (l *link) open(ctx context.Context) (*session, error) {
 	s := &session{
 		link: l, conn: conn, leases: map[int64]*Lease{}, calls: map[int64]*call{},
 		pingNow: make(chan struct{}, 1), sendNow: make(chan struct{}, 1),
+		// The pings are the second user of the first carrier.
+		carriers: carriers{route: &l.route, address: l.address, current: &carrier{conn: conn, users: 2}},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(credentials)
 	patience := max(2*time.Second, 10*time.Second/time.Duration(max(1, len(l.addresses))))

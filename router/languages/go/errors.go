@@ -106,12 +106,15 @@ func readError(f field) *Error {
 	return e
 }
 
+// errorTrailer comes with each error of the service itself.
+const errorTrailer = "quorate-error-bin"
+
 // receive returns the next message of a stream, or io.EOF, or an *Error.
 func receive(stream grpc.ClientStream) (data []byte, err error) {
 	if err = stream.RecvMsg(&data); err == nil || err == io.EOF {
 		return data, err
 	}
-	if found := stream.Trailer().Get("quorate-error-bin"); len(found) > 0 {
+	if found := stream.Trailer().Get(errorTrailer); len(found) > 0 {
 		return nil, readError(new(reader).read([]byte(found[0])))
 	}
 	return nil, transportError(err)

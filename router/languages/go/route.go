@@ -101,7 +101,7 @@ func (r *route) dial(ctx context.Context) (_ *grpc.ClientConn, _ context.Context
 		}
 	}
 	calls := metadata.AppendToOutgoingContext(context.Background(), affinity, secure.Text())
-	bearer, transport := []byte(r.bearer), insecure.NewCredentials()
+	bearer := []byte(r.bearer)
 	if r.bearer == "" && r.bearerFile != "" {
 		bearer, err = readFile(r.bearerFile)
 		if err == nil && r.isDirect && strings.TrimSpace(string(bearer)) == "" {
@@ -109,23 +109,35 @@ func (r *route) dial(ctx context.Context) (_ *grpc.ClientConn, _ context.Context
 			return nil, nil, invalid("%s is empty: `quorate token create` makes a token", r.bearerFile)
 		}
 	}
-	if err == nil && r.hasTLS {
-		transport, err = r.readTLS()
-	}
 	if err != nil {
-		return nil, nil, failure(ErrInvalidArgument, RetryNever, "the credentials cannot be read", err)
+		return nil, nil, unreadableCredentials(err)
 	}
 	if text := strings.TrimSpace(string(bearer)); text != "" {
 		calls = metadata.AppendToOutgoingContext(calls, "authorization", "Bearer "+text)
 	}
-	target := r.address
+	conn, err := r.connect(r.address)
+	return conn, calls, err
+}
+
+func unreadableCredentials(cause error) *Error {
+	return failure(ErrInvalidArgument, RetryNever, "the credentials cannot be read", cause)
+}
+
+// connect reads the TLS files and returns a connection to that address. Any goroutine may call it.
+func (r *route) connect(target string, options ...grpc.DialOption) (_ *grpc.ClientConn, err error) {
+	transport := insecure.NewCredentials()
+	if r.hasTLS {
+		if transport, err = r.readTLS(); err != nil {
+			return nil, unreadableCredentials(err)
+		}
+	}
 	if !isSocket(target) {
 		target = "passthrough:///" + target
 	}
-	conn, err := grpc.NewClient(target, grpc.WithTransportCredentials(transport), grpc.WithNoProxy(),
+	options = append(options, grpc.WithTransportCredentials(transport), grpc.WithNoProxy(),
 		grpc.WithDisableRetry(), grpc.WithStaticStreamWindowSize(1<<20), grpc.WithStaticConnWindowSize(16<<20),
 		grpc.WithDefaultCallOptions(grpc.ForceCodec(bytesCodec{}), grpc.MaxCallRecvMsgSize(math.MaxInt)))
-	return conn, calls, err
+	return grpc.NewClient(target, options...)
 }
 
 // hint names what to check if a port takes the connection, but hangs up or speaks no gRPC.

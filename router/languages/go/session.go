@@ -32,6 +32,7 @@ type session struct {
 	link             *link
 	id               string
 	conn             *grpc.ClientConn
+	carriers         carriers
 	ctx              context.Context
 	cancel           context.CancelCauseFunc
 	pings, batch     grpc.ClientStream
@@ -68,9 +69,11 @@ func wake(signal chan struct{}) {
 	}
 }
 
-// stream begins a gRPC call with the message that first returns once there is a connection.
-func (s *session) stream(ctx context.Context, path string, first func(*writer)) (grpc.ClientStream, error) {
-	stream, err := s.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, path)
+// openStream begins a gRPC call with the message that first returns once there is a connection.
+func openStream(
+	ctx context.Context, conn *grpc.ClientConn, path string, first func(*writer),
+) (grpc.ClientStream, error) {
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, path)
 	if err == nil {
 		var w writer
 		first(&w)
@@ -83,7 +86,7 @@ func (s *session) stream(ctx context.Context, path string, first func(*writer)) 
 }
 
 func (s *session) open() (err error) {
-	s.pings, err = s.stream(s.ctx, "/quorate.v1.SessionService/Open", func(w *writer) {
+	s.pings, err = openStream(s.ctx, s.conn, "/quorate.v1.SessionService/Open", func(w *writer) {
 		putInt(w, openRequestClock, clock())
 		putSeconds(w, openRequestTimeout, s.link.SessionTimeout)
 		putStr(w, openRequestName, s.link.Name)
@@ -104,7 +107,7 @@ func (s *session) open() (err error) {
 }
 
 func (s *session) openBatch() (grpc.ClientStream, error) {
-	return s.stream(s.ctx, "/quorate.v1.SessionService/Batch", func(w *writer) {
+	return openStream(s.ctx, s.conn, "/quorate.v1.SessionService/Batch", func(w *writer) {
 		putStr(w, batchRequestSession, s.id)
 	})
 }
@@ -165,6 +168,7 @@ func (s *session) disconnect() {
 	s.cancel(nil)
 	s.expiry.Stop()
 	s.conn.Close()
+	s.carriers.close()
 }
 
 // end ends all grants and calls.

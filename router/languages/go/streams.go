@@ -21,6 +21,8 @@ type feed struct {
 	session   *session
 	stream    grpc.ClientStream
 	stop      func()
+	opening   *carrier // The stream's carrier, until its first response or error.
+	fault     error    // Why the latest stream did not reach the service, if it did not.
 }
 
 func (r *request) feed(ctx context.Context) *feed {
@@ -41,7 +43,8 @@ func (f *feed) next() (data []byte, err error) {
 			_ = f.stream.SendMsg([]byte{}) // If that fails, receiving tells why.
 		}
 		if err == nil {
-			if data, err = receive(f.stream); err == nil || err == io.EOF {
+			data, err = receive(f.stream)
+			if f.reportOpening(err); err == nil || err == io.EOF {
 				return data, err
 			} else if errors.Is(err, ErrUnauthenticated) { // The next session reads the token's file again.
 				err = failure(ErrSessionLost, RetrySafe, "the session's token is no longer valid", err)
@@ -64,9 +67,27 @@ func (f *feed) next() (data []byte, err error) {
 		}
 	}
 	if f.session != nil {
-		return nil, f.session.cancelled(f.ctx, RetrySafe)
+		err := f.session.cancelled(f.ctx, RetrySafe)
+		if f.fault != nil {
+			err.Message += fmt.Sprintf(" (%v)", f.fault)
+		}
+		return nil, err
 	}
 	return nil, cancelled(f.ctx, RetrySafe)
+}
+
+// reportOpening tells the carriers whether a new stream has reached the service. It has if the error is the
+// service's own, as in an election.
+func (f *feed) reportOpening(err error) {
+	if f.opening != nil && f.ctx.Err() == nil {
+		f.fault = nil
+		isCutOff := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrFailed)
+		if isCutOff && (f.stream == nil || len(f.stream.Trailer().Get(errorTrailer)) == 0) {
+			f.fault = err
+		}
+		f.session.carriers.report(f.opening, f.fault)
+	}
+	f.opening = nil
 }
 
 func (f *feed) begin() (err error) {
@@ -78,7 +99,10 @@ func (f *feed) begin() (err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	detach := context.AfterFunc(f.ctx, cancel)
 	f.stop = func() { detach(); cancel() }
-	f.stream, err = s.stream(ctx, f.method.path, func(w *writer) {
+	if f.opening = s.carriers.acquire(ctx); f.opening == nil {
+		return failure(ErrUnavailable, RetrySafe, "the session has ended", nil)
+	}
+	f.stream, err = openStream(ctx, f.opening.conn, f.method.path, func(w *writer) {
 		target := new(reader).read(f.arguments)
 		target.next()
 		w.data = slices.Clone(target.data)
@@ -93,7 +117,9 @@ func (f *feed) begin() (err error) {
 			putOptions(w, f.method.path, f.method.options, []Option{After(f.after)})
 		}
 	})
-	if err == nil && !f.method.pulls {
+	if err != nil {
+		f.reportOpening(err)
+	} else if !f.method.pulls {
 		_ = f.stream.CloseSend() // If that fails, receiving tells why.
 	}
 	if err == nil && !f.method.reads && f.method.position == 0 {

@@ -74,7 +74,8 @@ func trust(config *tls.Config, file string) error {
 		}
 	}
 	if len(lists) < bytes.Count(text, []byte("-----BEGIN X509 CRL")) {
-		return fmt.Errorf("%s has a list of revoked certificates that cannot be read", file)
+		return fmt.Errorf("%s has a list of revoked certificates that cannot be read; Go needs version 2, "+
+			"which `openssl ca -gencrl` writes if its configuration sets crlnumber", file)
 	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		shown := slices.Concat(state.VerifiedChains...)

@@ -16,6 +16,7 @@ import io.grpc.netty.shaded.io.netty.channel.nio.NioEventLoopGroup;
 import io.grpc.netty.shaded.io.netty.channel.socket.nio.NioSocketChannel;
 import io.grpc.netty.shaded.io.netty.channel.unix.DomainSocketAddress;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 
 /** Makes gRPC's channels. They use only the client's threads, so a new session needs no new thread. */
@@ -49,7 +50,8 @@ final class Channels {
         network = isUnix ? new EpollEventLoopGroup(1, factory) : new NioEventLoopGroup(1, factory);
     }
 
-    ManagedChannel open(String address, ChannelCredentials credentials) {
+    /** With a {@code keepAlive}, gRPC checks a connection that has been quiet for so long. */
+    ManagedChannel open(String address, ChannelCredentials credentials, Duration keepAlive) {
         NettyChannelBuilder builder;
         if (isUnix) {
             var socket = new DomainSocketAddress(Path.of(address.substring(UNIX.length())).toFile());
@@ -58,6 +60,10 @@ final class Channels {
                 .withOption(ChannelOption.SO_KEEPALIVE, null); // Netty would warn of it.
         } else {
             builder = NettyChannelBuilder.forTarget(address, credentials).channelType(NioSocketChannel.class);
+        }
+        if (keepAlive != null) {
+            long seconds = Math.max(10, keepAlive.toSeconds());
+            builder.keepAliveTime(seconds, TimeUnit.SECONDS).keepAliveTimeout(seconds, TimeUnit.SECONDS);
         }
         return builder.eventLoopGroup(network).executor(threads.loop).offloadExecutor(threads.chores)
             .proxyDetector(any -> null).disableRetry().maxInboundMessageSize(Integer.MAX_VALUE).build();

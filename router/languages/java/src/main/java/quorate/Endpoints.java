@@ -9,6 +9,7 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.URLDecoder;
 import java.nio.file.FileSystemException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
@@ -103,15 +104,36 @@ final class Endpoints {
                 throw QuorateException.invalid(
                     secretFile + " is empty: `quorate token create` makes a token");
             }
-            boolean isUnix = address.startsWith(Channels.UNIX);
-            if (shown != null && !hasTls && !isUnix) checkPrivate(address);
-            var channel = channels(threads, isUnix).open(address, credentials());
-            return new Connection(address, channel, shown, hint(), UUID.randomUUID().toString());
+            return dial(threads, address, shown, UUID.randomUUID().toString(), null);
         } catch (FileSystemException error) {
             throw QuorateException.invalid("the credentials cannot be read: " + error).because(error);
         } catch (IOException error) {
             throw new UnavailableException(error.toString(), Retry.SAFE).because(error);
         }
+    }
+
+    /** Blocks. Makes another connection for the session of {@code old}, with the current TLS files. */
+    Connection redial(Link link, Connection old, String address) {
+        try {
+            // The session's pings would not show that this connection has fallen silent.
+            return dial(link.threads, address, old.secret(), old.affinity(), link.timeout);
+        } catch (IOException error) {
+            throw new UnavailableException(error.toString(), Retry.SAFE).because(error);
+        }
+    }
+
+    private Connection dial(Threads threads, String address, String shown, String affinity,
+        Duration keepAlive) throws IOException {
+        boolean isUnix = address.startsWith(Channels.UNIX);
+        if (shown != null && !hasTls && !isUnix) checkPrivate(address);
+        var channel = channels(threads, isUnix).open(address, credentials(), keepAlive);
+        return new Connection(address, channel, shown, hint(), affinity);
+    }
+
+    /** The address to try after this one. */
+    String after(String address) {
+        var all = addresses.stream().distinct().toList();
+        return all.get((all.indexOf(address) + 1) % all.size());
     }
 
     private synchronized Channels channels(Threads threads, boolean isUnix) {

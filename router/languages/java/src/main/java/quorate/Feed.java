@@ -21,6 +21,8 @@ final class Feed implements Order.Entrant {
     private final long thread;
     private Session session;
     private ClientCall<byte[], byte[]> call;
+    private boolean hasResponse;
+    Endpoints.Connection carrier;
     boolean isOver;
 
     Feed(Request request, long thread, Runnable wake) {
@@ -39,16 +41,24 @@ final class Feed implements Order.Entrant {
     @Override
     public void begin() { link.submit(this); }
 
-    void open(Session in) {
+    void open(Session in, Endpoints.Connection connection) {
+        carrier = connection;
         session = in;
         in.feeds.add(this);
-        call = in.stream(request.path, WINDOW, response -> arrive(new Arrival(response, null)), error -> {
+        call = in.stream(carrier, request.path, WINDOW, this::received, error -> {
+            if (!hasResponse && !isOver) in.carriers.report(carrier, error);
             // A balancer now sends the session's calls to another node, or its token was just revoked.
             if (Session.isUnknown(error) || error instanceof UnauthenticatedException) in.broke(error);
             end(error);
         });
         call.sendMessage(request.bytes(in));
         if (request.mode != Request.Mode.PULL) call.halfClose();
+    }
+
+    private void received(Fields response) {
+        if (!hasResponse) session.carriers.report(carrier, null);
+        hasResponse = true;
+        arrive(new Arrival(response, null));
     }
 
     void end(QuorateException error) {

@@ -30,7 +30,7 @@ final class Link {
     final Duration timeout;
     final Fields greeting;
     final Endpoints endpoints;
-    /** Those that wait for a session. */
+    /** Those that wait for a session, or for a new connection of the session. */
     final Set<Feed> unbegun = new LinkedHashSet<>();
     private final Set<Call> waiting = new LinkedHashSet<>(), onGrants = new LinkedHashSet<>();
     private final List<String> reasons = new ArrayList<>();
@@ -45,7 +45,7 @@ final class Link {
     private long lostAt;
     /** Why there is no session; null if there is one. */
     private volatile String outage;
-    /** Why the service reaches no node; empty if it reaches one. */
+    /** Why the service reaches no node, or streams do not reach the service; otherwise empty. */
     volatile String unreached = "";
     volatile Quorate.State state = Quorate.State.SUSPENDED;
 
@@ -169,7 +169,7 @@ final class Link {
     void submit(Feed feed) {
         if (feed.isOver) return;
         if (state == Quorate.State.CLOSED) feed.end(closed());
-        else if (session != null && session.isOpen) feed.open(session);
+        else if (session != null && session.isOpen) session.carriers.open(feed);
         else unbegun.add(feed);
     }
 

@@ -12,6 +12,8 @@ public class QuorateException extends RuntimeException {
     Retry retry;
     long index;
     byte[] raw;
+    /** Whether it comes from the network or a balancer, not from the service. */
+    boolean isOfTransport;
     transient Object partial;
 
     QuorateException(String kind, String message, Retry retry) {

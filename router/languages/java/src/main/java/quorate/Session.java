@@ -2,6 +2,7 @@ package quorate;
 
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
+import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -38,6 +39,9 @@ final class Session {
     private static final long ONLY_OPENING_MICROS = 20_000_000;
     /** A balancer that picks one of two nodes at random passes them once in 256 times. */
     private static final int PROBES = 8;
+    /** As in Go. gRPC would wait for ever at a port that takes the connection and stays silent. */
+    private static final Duration CONNECT_TIME = Duration.ofSeconds(20);
+    private static final String OPEN = "/quorate.v1.SessionService/Open";
     private static final String BATCH = "/quorate.v1.SessionService/Batch";
     private static final Metadata.Key<byte[]> ERROR =
         Metadata.Key.of("quorate-error-bin", Metadata.BINARY_BYTE_MARSHALLER);
@@ -64,6 +68,7 @@ final class Session {
     final Map<Long, Held> grants = new ConcurrentHashMap<>();
     final CompletableFuture<Void> disconnected = new CompletableFuture<>();
     final Set<Feed> feeds = new LinkedHashSet<>();
+    final Carriers carriers;
     private final Endpoints.Connection connection;
     private final Map<Long, Call> sent = new LinkedHashMap<>();
     private final ClientCall<byte[], byte[]> pings;
@@ -83,7 +88,8 @@ final class Session {
     Session(Link link, Endpoints.Connection connection) {
         this.link = link;
         this.connection = connection;
-        pings = stream("/quorate.v1.SessionService/Open", Integer.MAX_VALUE, this::promised, error -> {
+        carriers = new Carriers(this, connection);
+        pings = stream(connection, OPEN, Integer.MAX_VALUE, this::promised, error -> {
             broke(error);
             disconnected.complete(null);
         });
@@ -97,21 +103,29 @@ final class Session {
     }
 
     /** Begins a gRPC call. {@code end} gets null if it ends well. */
-    ClientCall<byte[], byte[]> stream(String path, int window, Consumer<Fields> each,
-        Consumer<QuorateException> end) {
+    ClientCall<byte[], byte[]> stream(Endpoints.Connection carrier, String path, int window,
+        Consumer<Fields> each, Consumer<QuorateException> end) {
         var method = MethodDescriptor.newBuilder(BYTES, BYTES).setFullMethodName(path.substring(1))
             .setType(MethodDescriptor.MethodType.BIDI_STREAMING).build();
         // A call takes its deadline from the thread's context, which tracing agents pass on to other threads.
         var context = Context.ROOT.attach();
         ClientCall<byte[], byte[]> call;
         try {
-            call = connection.channel().newCall(method, CallOptions.DEFAULT);
+            call = carrier.channel().newCall(method, CallOptions.DEFAULT);
         } finally {
             Context.ROOT.detach(context);
         }
         var headers = new Metadata();
         headers.put(AFFINITY, connection.affinity());
         if (connection.secret() != null) headers.put(AUTHORIZATION, "Bearer " + connection.secret());
+        var connected = new CompletableFuture<Void>();
+        if (isOpen && carrier.channel().getState(false) != ConnectivityState.READY) {
+            link.unless(connected, CONNECT_TIME, () -> {
+                if (carrier.channel().getState(false) == ConnectivityState.READY) return;
+                carriers.report(carrier, cutOff(carrier, "no connection in time"));
+                call.cancel("no connection in time", null);
+            });
+        }
         call.start(new ClientCall.Listener<>() {
             private int received;
 
@@ -122,16 +136,22 @@ final class Session {
             }
 
             @Override
-            public void onReady() { link.flushSoon(); }
+            public void onReady() {
+                connected.complete(null);
+                link.flushSoon();
+            }
 
             @Override
             public void onClose(Status status, Metadata trailers) {
+                // If the caller gives up, the timer must still find out whether the port is silent.
+                if (status.getCode() != Status.Code.CANCELLED) connected.complete(null);
                 byte[] error = trailers.get(ERROR);
                 String why = reason(status);
                 if (error != null) end.accept(QuorateException.of(Fields.parse(error, null)));
                 else if (status.getCode() == Status.Code.UNIMPLEMENTED) end.accept(QuorateException.invalid(
                     why));
-                else end.accept(status.isOk() ? null : unavailable(why));
+                else if (status.getCode() == Status.Code.RESOURCE_EXHAUSTED) end.accept(unavailable(why));
+                else end.accept(status.isOk() ? null : cutOff(carrier, why));
             }
         }, headers);
         call.request(window);
@@ -153,6 +173,12 @@ final class Session {
         return new UnavailableException(connection.address() + ": " + why, Retry.SAFE);
     }
 
+    private static QuorateException cutOff(Endpoints.Connection carrier, String why) {
+        var error = new UnavailableException(carrier.address() + ": " + why, Retry.SAFE);
+        error.isOfTransport = true;
+        return error;
+    }
+
     private static Fields clock() {
         return new Fields().put(Wire.OPEN_REQUEST_CLOCK, Codec.INT, Clock.now());
     }
@@ -160,6 +186,7 @@ final class Session {
     /** It counts ticks rather than read the clock, so that a pause of the program is no stall. */
     private void tick(long period) {
         ping();
+        carriers.closeUnused();
         stalled = weight > UNDER_WAY_BYTES / 2 ? stalled + period : 0;
         if (stalled > STALL_MICROS) link.flushSoon();
     }
@@ -187,7 +214,8 @@ final class Session {
             case "lost" -> Quorate.State.LOST;
             default -> Quorate.State.SUSPENDED;
         };
-        link.unreached = in.one(Wire.OPEN_RESPONSE_OUTAGE, Codec.STR);
+        String outage = in.one(Wire.OPEN_RESPONSE_OUTAGE, Codec.STR);
+        link.unreached = outage.isEmpty() ? carriers.fault : outage;
         if (isOpen) link.enter(state);
         if (id != null) return;
         id = in.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
@@ -200,7 +228,7 @@ final class Session {
     }
 
     private ClientCall<byte[], byte[]> openBatch(Consumer<QuorateException> end) {
-        var call = stream(BATCH, Integer.MAX_VALUE, this::answered, end);
+        var call = stream(connection, BATCH, Integer.MAX_VALUE, this::answered, end);
         call.sendMessage(new Fields().put(Wire.BATCH_REQUEST_SESSION, Codec.STR, id).bytes());
         return call;
     }
@@ -313,5 +341,6 @@ final class Session {
         // gRPC may withhold the end of such a call behind responses that can no longer be asked for.
         Link.drain(feeds, feed -> feed.end(why instanceof ClientClosedException
             ? why.copy() : unavailable("the session has ended")));
+        carriers.closeUnused();
     }
 }

@@ -1,0 +1,106 @@
+package quorate
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/keepalive"
+)
+
+const (
+	redialTime  = time.Second // The minimum time between two new carriers.
+	failuresMax = 5           // After this many failed carriers in a row, the other addresses are tried.
+)
+
+// carrier is a connection on which a session opens its listings and watches.
+type carrier struct {
+	conn  *grpc.ClientConn
+	users int // Its streams, plus one while it is the current carrier. It is closed at 0.
+}
+
+// carriers chooses the connection for each listing and watch of a session.
+//
+// A balancer may keep serving the pings on a connection that takes no new streams. These then get a new
+// connection, with the current TLS files. Another address is the last resort, because the session ends if
+// that address leads to another node.
+type carriers struct {
+	route *route
+
+	mu       sync.Mutex
+	current  *carrier // Nil once the session has ended.
+	address  string
+	dialedAt time.Time
+	fault    error // Why the current carrier opens no stream; nil if it does.
+	failures int
+}
+
+// acquire returns the carrier for a new stream, and keeps it open until ctx ends. It returns nil if the
+// session has ended.
+func (c *carriers) acquire(ctx context.Context) *carrier {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == nil {
+		return nil
+	}
+	// If it is idle, gRPC would reconnect by itself, but with the old certificate.
+	isStale := c.fault != nil || c.current.conn.GetState() == connectivity.Idle
+	if isStale && c.route.isDirect && time.Since(c.dialedAt) >= redialTime {
+		c.redial()
+	}
+	chosen := c.current
+	chosen.users++
+	context.AfterFunc(ctx, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		chosen.release()
+	})
+	return chosen
+}
+
+func (c *carriers) redial() {
+	if c.fault != nil {
+		if c.failures++; c.failures >= failuresMax {
+			all := slices.Compact(slices.Sorted(slices.Values(c.route.addresses)))
+			c.address = all[(slices.Index(all, c.address)+1)%len(all)]
+		}
+	}
+	// The session's pings use another connection, so they would not show that this one has fallen silent.
+	period := max(10*time.Second, c.route.SessionTimeout)
+	checks := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: period, Timeout: period})
+	conn, err := c.route.connect(c.address, checks)
+	c.dialedAt, c.fault = time.Now(), err
+	if err == nil { // Otherwise the files may be half renewed, and the old certificate may still work.
+		c.current.release()
+		c.current = &carrier{conn: conn, users: 1}
+	}
+}
+
+// report records why a stream did not reach the service, or nil if it did.
+func (c *carriers) report(used *carrier, fault error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if used != c.current {
+		return
+	}
+	if c.fault = fault; fault == nil {
+		c.failures = 0
+	}
+}
+
+func (c *carriers) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current.release()
+	c.current = nil
+}
+
+// release needs the mutex of the carriers.
+func (c *carrier) release() {
+	if c.users--; c.users == 0 {
+		c.conn.Close()
+	}
+}

@@ -1,0 +1,92 @@
+package quorate;
+
+import io.grpc.ConnectivityState;
+import io.grpc.ManagedChannel;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * Chooses the connection that carries each listing and watch of a session. Runs on the loop.
+ *
+ * <p>A balancer may keep serving the pings on a connection that takes no new streams. These then get a new
+ * connection, with the current TLS files. Another address is the last resort, because the session ends if
+ * that address leads to another node.
+ */
+final class Carriers {
+    /** The minimum time between two new connections. */
+    private static final long REDIAL_MICROS = 1_000_000;
+    /** After this many failed connections in a row, the other addresses are tried. */
+    private static final int FAILURES_MAX = 5;
+
+    private final Session session;
+    /** The open channels, except that of the pings. */
+    private final List<ManagedChannel> added = new ArrayList<>();
+    private Endpoints.Connection current;
+    private String address;
+    private long redialAt = Long.MIN_VALUE;
+    private int failures;
+    private boolean isDialing, hasFailed;
+    /** Why streams cannot be opened; empty if they can. */
+    String fault = "";
+
+    Carriers(Session session, Endpoints.Connection first) {
+        this.session = session;
+        current = first;
+        address = first.address();
+    }
+
+    /** Opens the feed's stream, or lets it wait for a new connection. */
+    void open(Feed feed) {
+        // If it is idle, gRPC would reconnect by itself, but with the old certificate.
+        boolean isStale = hasFailed || current.channel().getState(false) == ConnectivityState.IDLE;
+        if (isStale && !isDialing && session.link.endpoints.isDirect && Clock.now() >= redialAt) redial();
+        if (isDialing) session.link.unbegun.add(feed);
+        else feed.open(session, current);
+    }
+
+    private void redial() {
+        var link = session.link;
+        if (hasFailed && ++failures >= FAILURES_MAX) address = link.endpoints.after(address);
+        var old = current;
+        String target = address;
+        CompletableFuture.supplyAsync(() -> link.endpoints.redial(link, old, target), link.threads.chores)
+            .whenCompleteAsync(this::dialed, link.loop);
+        isDialing = true;
+    }
+
+    private void dialed(Endpoints.Connection next, Throwable error) {
+        isDialing = false;
+        redialAt = Clock.now() + REDIAL_MICROS;
+        hasFailed = error != null;
+        if (hasFailed) { // The files may be half renewed, and the old certificate may still work.
+            fault = error.getCause().toString();
+        } else {
+            current = next;
+            added.add(next.channel());
+        }
+        closeUnused();
+        if (!session.isOver) Link.drain(session.link.unbegun, session.link::submit);
+    }
+
+    /**
+     * Records how a stream began: with an error, or null. An error from the service, as in an election, shows
+     * that the connection works.
+     */
+    void report(Endpoints.Connection used, QuorateException error) {
+        if (used != current) return;
+        hasFailed = error != null && error.isOfTransport;
+        fault = hasFailed ? error.getMessage() : "";
+        if (!hasFailed) failures = 0;
+    }
+
+    void closeUnused() {
+        for (var channel : List.copyOf(added)) {
+            boolean isUsed = channel == current.channel()
+                || session.feeds.stream().anyMatch(feed -> feed.carrier.channel() == channel);
+            if (isUsed && !session.isOver) continue;
+            channel.shutdownNow();
+            added.remove(channel);
+        }
+    }
+}
