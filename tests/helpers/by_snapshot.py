@@ -52,7 +52,6 @@ class Engines:
         self.up: dict[NodeId, Engine] = {}
         self.lost_sections: set[tuple[NodeId, NodeId]] = set()
         """Connections that lose everything, by direction."""
-        self.news: list[str] = []
         self.notes: list[str] = []
         self.news: list[str] = []
         self.to_clients: dict[tuple[NodeId, int], list[bytes]] = {}
@@ -132,7 +131,6 @@ class Engines:
         effects = self.up[node].round()
         self.wakes_ms[node] = self.clock.now_ms + effects.wake_in_ms
         self.notes += effects.notes
-        self.news += effects.news
         self.news += effects.news
         for connection, frames in effects.clients.items():
             self.to_clients.setdefault((node, connection), []).extend(frames)
