@@ -54,6 +54,7 @@ def is_noticed(row: Row) -> bool:
             "-x",
             "-q",
             "--tb=no",
+            "--assert=plain",  # Quorate's plugin is already imported, and rewriting it would fail.
             "-p",
             "no:cacheprovider",
             "-p",
@@ -82,9 +83,9 @@ def main() -> int:
             quiet = os.open(os.devnull, os.O_WRONLY)
             os.dup2(quiet, 1)
             os.dup2(quiet, 2)
-            os._exit(1 if is_noticed(row) else 0)
+            os._exit(0 if is_noticed(row) else 1)  # An exception ends the child with 1, too.
         _, status = os.waitpid(child, 0)
-        print(row.name, os.waitstatus_to_exitcode(status), flush=True)
+        print(row.name, int(status == 0), flush=True)
     return 0
 
 

@@ -51,7 +51,7 @@ SAMPLE: Final[dict[str, dict[str, str | int]]] = {
     "machines-unit": {
         "timers-by-ones-own-clock": "test_due_timers_fire_in_order_of_deadline_and_creation",
         "token-of-the-asking-command": (
-            "test_a_free_lock_is_granted_with_the_revision_of_the_command_that_asked"
+            "test_waiters_are_granted_in_the_order_asked_by_the_command_that_released"
         ),
         "granted-twice-at-withdrawal": "test_a_lock_that_everybody_left_keeps_nothing_of_them",
         "grant-kept-at-withdrawal": "test_a_withdrawn_grant_passes_to_the_next_waiter_with_a_later_token",

@@ -87,7 +87,7 @@ def test_a_sweep_removes_its_rows_and_keeps_the_others(data: st.DataObject) -> N
     rows = MemoryRows()
     rows.put(PREFIX[:-1] + b"\xfe" + b"05", b"before")
     rows.put((after(PREFIX) or b"") + b"05", b"behind")
-    tables = _tables(rows)
+    tables = _tables(rows, cache=data.draw(st.sampled_from([1000, 1 << 20])))
     table = tables.host_table(PREFIX)
     model: SortedDict[bytes, bytes] = SortedDict()
     for mark in _MARKS:

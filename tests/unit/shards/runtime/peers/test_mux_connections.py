@@ -264,6 +264,7 @@ async def test_a_restarted_peer_gets_nothing_that_was_queued_for_its_old_boot() 
             a.mux.send("b", [log(b"new")])
             await again.until(lambda: bool(again.payloads))
             assert again.payloads == [("a", b"new")]
+            assert a.mux.statistics()["b"].queued_bytes < 1 << 20, "a small section overtakes large ones"
         assert in_a.events[:3] == [("up", "b", "b1"), ("down", "b"), ("up", "b", "b2")]
 
 
