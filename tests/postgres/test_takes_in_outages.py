@@ -23,7 +23,7 @@ def begin_take(taker, name):
         taker.send(OPS, struct.pack(">IQI", 12 + len(record), taker.request + 1, group) + record)
         return OK, 0, b""
 
-    queue = taker.create(name, QueueMachine.TYPE, None)
+    queue = taker.create(name, QueueMachine.TYPE, 0)
     taker.ask = send_only
     taker.command(queue.slot, queue[:2], 0, QueueMachine.TYPE, Op.TAKE, [])
     taker.keep_alive()
