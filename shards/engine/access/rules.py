@@ -184,9 +184,9 @@ class Rules:
         """Checks access for a command on the client's own session, such as a cancellation. The command needs
         no right, since only the session's owner knows its secret id.
 
-        But a command that reuses an earlier command's sequence number counts as a retry, and receives
-        that command's result from the primitive ``id``. So unless the user may read that primitive, the
-        decision is to remove the id from the command.
+        The group treats a reused sequence number as a retry, and returns the earlier result from the
+        primitive ``id``. So unless the user may read that primitive, the decision is to remove the id from
+        the command.
         """
         if id == _NO_ID:
             return _WITHOUT_ID
