@@ -95,6 +95,17 @@ class Shop:
     def get(self, *arguments: str) -> Object:
         return self.kubernetes.get(self.namespace, *arguments)
 
+    def deployer(self, *more_kinds: str) -> str:
+        """Creates an account with the least rights that the chart of 0.9.0 needs. Returns Helm's option."""
+        kinds = "configmaps,services,serviceaccounts,roles,rolebindings,pdb,networkpolicies,statefulsets"
+        for role, verbs, resources in (
+            ("objects", "get,create,patch,delete", ",".join([kinds, *more_kinds])),
+            ("releases", "*", "secrets"),
+        ):
+            self.kubectl("create", "role", role, f"--verb={verbs}", f"--resource={resources}")
+            self.kubectl("create", "rolebinding", role, f"--role={role}", "--user=deployer")
+        return "--kube-as-user=deployer"
+
     def uids(self, kinds: str) -> set[str]:
         return {found["metadata"]["uid"] for found in self.get(kinds)["items"]}
 
@@ -174,6 +185,41 @@ def test_helm_does_not_wait_for_the_first_backup(shop: Shop) -> None:
     assert "kind: Job" not in shop.helm({**PLAIN, **BACKUP, "replicas": 0}, "--dry-run=server")
 
 
+def test_an_upgrade_binds_the_claim_that_a_failed_installation_left_unbound(shop: Shop) -> None:
+    values = {**PLAIN, **BACKUP, "replicas": 0}
+    shop.helm({**values, "priorityClassName": "misspelt"}, "--wait", "--timeout=1s", fails=True)
+    assert shop.get("pvc/shop-backup")["status"]["phase"] == "Pending"
+    shop.helm(values, "--wait", "--timeout=50s")
+
+
+def test_an_older_claim_is_bound_only_on_request(shop: Shop, previous: Path) -> None:
+    values = {**PLAIN, **BACKUP, "replicas": 0}
+    shop.helm(values, chart=previous / "quorate")
+    shop.helm(values)
+    assert not shop.get("jobs")
+    shop.helm(values, "--set=backup.bind=true", "--wait", "--timeout=50s")
+
+
+def test_an_account_without_rights_on_jobs_learns_the_remedy_before_any_change(shop: Shop) -> None:
+    values, account = {**PLAIN, **BACKUP}, shop.deployer("pvc", "cronjobs")
+    assert "or set backup.bind=false" in shop.helm(values, account, fails=True)
+    assert not shop.get("statefulsets,pvc,secrets")
+    shop.helm(values, account, "--set=backup.bind=false")
+
+
+@pytest.mark.parametrize("option", ["--api-versions=batch/v1/Job", "--validate"])
+def test_a_pipeline_of_the_previous_release_can_still_change_the_rendered_image(
+    shop: Shop, previous: Path, option: str
+) -> None:
+    values = {**PLAIN, **BACKUP, "image": {"repository": "quorate", "tag": "rendered"}}
+    for tag, charts in enumerate([previous, CHARTS, CHARTS]):
+        command = "helm", "-n", shop.namespace, "template", "shop", str(charts / "quorate"), "-f", "-"
+        rendered = shop.kubernetes.run(*command, option, "--take-ownership", given=json.dumps(values))
+        objects = rendered[rendered.index("---") :].replace("quorate:rendered", f"quorate:{tag}")
+        shop.kubectl("apply", "-f", "-", given=objects)
+    assert shop.get("statefulset/shop")["spec"]["template"]["spec"]["containers"][0]["image"] == "quorate:2"
+
+
 @pytest.mark.parametrize(("server_side", "option"), [("true", "--reset-values"), ("false", "--reuse-values")])
 def test_a_previous_release_on_one_host_upgrades_in_place(
     shop: Shop, previous: Path, server_side: str, option: str
@@ -199,19 +245,9 @@ def test_a_previous_release_on_one_host_upgrades_in_place(
 def test_the_account_that_deployed_the_previous_release_needs_no_further_rights(
     shop: Shop, previous: Path, more: Object
 ) -> None:
-    kinds = "configmaps,services,serviceaccounts,roles,rolebindings,pdb,networkpolicies,statefulsets"
-    kinds += ",pvc,cronjobs" if more is BACKUP else ""
-    for role, verbs, resources in (
-        ("objects", "get,create,patch,delete", kinds),
-        ("releases", "*", "secrets"),
-    ):
-        shop.kubectl("create", "role", role, f"--verb={verbs}", f"--resource={resources}")
-        shop.kubectl("create", "rolebinding", role, f"--role={role}", "--user=deployer")
-    values, account = {**PLAIN, **more}, "--kube-as-user=deployer"
+    values = {**PLAIN, **more}
+    account = shop.deployer("pvc", "cronjobs") if more is BACKUP else shop.deployer()
     shop.helm(values, account, chart=previous / "quorate")
-    if more is BACKUP:
-        shop.kubectl("create", "job", "first", "--from=cronjob/shop-backup")
-        shop.kubectl("wait", "pvc/shop-backup", "--for=jsonpath={.status.phase}=Bound")
     shop.helm(values, account)
     shop.kubectl("delete", "statefulset", "shop", "--cascade=orphan")
     shop.helm(values, account)

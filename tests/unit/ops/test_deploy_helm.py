@@ -236,15 +236,9 @@ def test_the_definition_and_the_controller_refuse_what_does_not_apply_to_a_datab
 @needs_helm
 @pytest.mark.parametrize(("claim", "jobs"), [("old-backup", 1), ("shop-backup", 0)])
 def test_no_job_competes_with_a_restore_for_the_claim_of_the_backups(claim: str, jobs: int) -> None:
-    values = {**SECURED, "replicas": 1, "backup": {"schedule": "@daily"}, "restore": {"claimName": claim}}
+    backup = {"schedule": "@daily", "bind": True}
+    values = {**SECURED, "replicas": 1, "backup": backup, "restore": {"claimName": claim}}
     assert [found["kind"] for found in render(values)].count("Job") == jobs
-
-
-@needs_helm
-def test_plain_rendering_has_no_job_whose_image_could_not_be_changed() -> None:
-    rendered = helm("template", "shop", values=SETS["full"]).stdout
-    assert "kind: CronJob" in rendered
-    assert "kind: Job" not in rendered
 
 
 def test_a_backup_that_fails_keeps_its_log_and_one_that_hangs_ends() -> None:
@@ -382,13 +376,10 @@ def test_the_chart_of_the_controller_renders_to_objects_that_kubernetes_accepts(
 
 
 def comparable(objects: list[Object]) -> dict[tuple[str, str], Object]:
-    """The objects by kind and name, without what differs: their owners, the hash of the settings, and the job
-    that only Helm needs."""
+    """The objects by kind and name, without what differs: their owners and the hash of the settings."""
     found = {}
     for one in objects:
         metadata = one["metadata"]
-        if metadata["name"].startswith("shop-bind-"):
-            continue
         if one["kind"] == "StatefulSet":
             del one["spec"]["template"]["metadata"]["annotations"]["quorate.internal/settings"]
         own = {name: value for name, value in metadata.items() if name not in IGNORED}
@@ -414,12 +405,10 @@ def test_protecting_the_claims_restarts_the_pods() -> None:
 
 
 @needs_helm
-@pytest.mark.parametrize(("bind", "hooks"), [({}, ["Skip"]), ({"bind": True}, [None]), ({"bind": False}, [])])
-def test_argo_cd_runs_the_binding_job_only_if_asked(bind: Object, hooks: list[str | None]) -> None:
-    jobs = [
-        one for one in render({**SECURED, "backup": {"schedule": "@daily", **bind}}) if one["kind"] == "Job"
-    ]
-    assert [job["metadata"].get("annotations", {}).get("argocd.argoproj.io/hook") for job in jobs] == hooks
+@pytest.mark.parametrize(("bind", "jobs"), [({}, 0), ({"bind": True}, 1), ({"bind": False}, 0)])
+def test_argo_cd_gets_the_binding_job_only_if_asked(bind: Object, jobs: int) -> None:
+    objects = render({**SECURED, "backup": {"schedule": "@daily", **bind}})
+    assert [one["kind"] for one in objects].count("Job") == jobs
 
 
 @needs_helm

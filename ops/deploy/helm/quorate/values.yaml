@@ -119,8 +119,8 @@ backup:
   keep: 7
   size: 10Gi
   className: ""
-  # Whether a short job mounts the new claim, so that Kubernetes binds it before the first backup. Default: with Helm
-  # and Flux, which may wait for the claim, but not with Argo CD or `helm template`.
+  # Whether a short job mounts the new claim, so that Kubernetes binds it before the first backup. Default: when Helm
+  # or Flux creates the claim, since they may wait for it, but not with Argo CD or `helm template`.
   bind: null
 
 # Begins with a backup from a claim, such as a previous release's. It needs replicas: 1.
