@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
 from quorate.ops.kubernetes.objects import VERSION, ClusterObjects, replicas_of
 from tests.helpers.chart_values import USUAL
@@ -20,6 +21,7 @@ from tests.kubernetes.servers import Object
 pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 
 CHARTS = ROOT / "ops" / "deploy" / "helm"
+MANUAL = ROOT / "docs" / "run" / "kubernetes.md"
 HOST = "kubernetes.io/hostname"
 PLAIN = {"allowPlaintext": True}
 PROTECTED = {**PLAIN, "protectClaims": True}
@@ -178,33 +180,32 @@ def assert_usual(template: Object) -> None:
     assert found == {name: USUAL[name] for name in found}
 
 
-def test_helm_does_not_wait_for_the_first_backup(shop: Shop) -> None:
+def test_helm_does_not_wait_for_the_first_backup_with_the_manuals_values(shop: Shop) -> None:
     """No pod becomes ready without a kubelet, so the cluster has none."""
-    shop.helm({**PLAIN, **BACKUP, "replicas": 0}, "--wait", "--timeout=50s")
-    assert shop.get("pvc/shop-backup")["status"]["phase"] == "Bound"
-    assert "kind: Job" not in shop.helm({**PLAIN, **BACKUP, "replicas": 0}, "--dry-run=server")
-
-
-def test_an_upgrade_binds_the_claim_that_a_failed_installation_left_unbound(shop: Shop) -> None:
-    values = {**PLAIN, **BACKUP, "replicas": 0}
-    shop.helm({**values, "priorityClassName": "misspelt"}, "--wait", "--timeout=1s", fails=True)
-    assert shop.get("pvc/shop-backup")["status"]["phase"] == "Pending"
+    [example] = re.findall(r"(?s)```yaml\n(backup:.*?)```", MANUAL.read_text())
+    values = {**PLAIN, **yaml.safe_load(example), "replicas": 0}
     shop.helm(values, "--wait", "--timeout=50s")
+    assert shop.get("pvc/shop-backup")["status"]["phase"] == "Bound"
+    assert "kind: Job" not in shop.helm(values, "--dry-run=server")
 
 
-def test_an_older_claim_is_bound_only_on_request(shop: Shop, previous: Path) -> None:
+def test_binding_the_claim_repairs_a_release_that_timed_out(shop: Shop) -> None:
     values = {**PLAIN, **BACKUP, "replicas": 0}
-    shop.helm(values, chart=previous / "quorate")
-    shop.helm(values)
-    assert not shop.get("jobs")
+    shop.helm(values, "--wait", "--timeout=1s", fails=True)
     shop.helm(values, "--set=backup.bind=true", "--wait", "--timeout=50s")
+    assert shop.get("pvc/shop-backup")["status"]["phase"] == "Bound"
 
 
-def test_an_account_without_rights_on_jobs_learns_the_remedy_before_any_change(shop: Shop) -> None:
-    values, account = {**PLAIN, **BACKUP}, shop.deployer("pvc", "cronjobs")
-    assert "or set backup.bind=false" in shop.helm(values, account, fails=True)
-    assert not shop.get("statefulsets,pvc,secrets")
-    shop.helm(values, account, "--set=backup.bind=false")
+def test_the_values_of_the_previous_release_create_no_further_objects(shop: Shop, previous: Path) -> None:
+    """Any further object could exceed the rights, quotas or policies that sufficed before."""
+
+    def objects(charts: Path) -> set[tuple[str, str]]:
+        printed = shop.helm({**PLAIN, **BACKUP}, "--dry-run=server", "-ojson", chart=charts / "quorate")
+        release = json.loads(printed)
+        assert not release.get("hooks")
+        return {(one["kind"], one["metadata"]["name"]) for one in yaml.safe_load_all(release["manifest"])}
+
+    assert objects(CHARTS) == objects(previous)
 
 
 @pytest.mark.parametrize("option", ["--api-versions=batch/v1/Job", "--validate"])
@@ -226,7 +227,8 @@ def test_a_previous_release_on_one_host_upgrades_in_place(
 ) -> None:
     """Helm 4 applies objects on the server side, and Helm 3 does not."""
     values = {**PLAIN, **BACKUP, "nodeSelector": {HOST: "a"}}
-    shop.helm(values, f"--server-side={server_side}", chart=previous / "quorate")
+    is_helm_3 = shop.kubernetes.helm("version", "--short").startswith("v3.")
+    shop.helm(values, *([] if is_helm_3 else [f"--server-side={server_side}"]), chart=previous / "quorate")
     shop.placed()
     kinds = "statefulsets,services,pvc,cronjobs,roles,configmaps"
     before, context = shop.uids(kinds), shop.pods()[0]["spec"]["securityContext"]
@@ -249,9 +251,10 @@ def test_the_account_that_deployed_the_previous_release_needs_no_further_rights(
     account = shop.deployer("pvc", "cronjobs") if more is BACKUP else shop.deployer()
     shop.helm(values, account, chart=previous / "quorate")
     shop.helm(values, account)
-    shop.kubectl("delete", "statefulset", "shop", "--cascade=orphan")
+    shop.kubectl("delete", "statefulset/shop", "configmap/shop-founding", "--cascade=orphan")
     shop.helm(values, account)
     shop.kubernetes.helm("-n", shop.namespace, "uninstall", "shop")
+    shop.kubectl("delete", "pvc/shop-backup", "--ignore-not-found")
     shop.helm(values, account)
 
 
@@ -288,6 +291,14 @@ def test_an_application_can_depend_on_the_charts_but_not_rename_a_cluster(shop: 
     assert "set fullnameOverride=shop-locks" in refusal
 
 
+@pytest.mark.parametrize(("old", "new"), [("", "locks"), ("locks", ""), ("locks", "other")])
+def test_a_renaming_is_refused_without_the_right_to_list(shop: Shop, old: str, new: str) -> None:
+    account = shop.deployer()
+    shop.helm({**PLAIN, "fullnameOverride": old}, account)
+    refusal = shop.helm({**PLAIN, "fullnameOverride": new}, account, fails=True)
+    assert f"set fullnameOverride={old or 'shop'}," in refusal
+
+
 def test_a_size_that_kubernetes_rewrites_is_no_change(shop: Shop) -> None:
     for size in ("1.5Gi", "1.5Gi", "1536Mi"):
         shop.helm({**PLAIN, "storage": {"size": size}})
@@ -296,7 +307,7 @@ def test_a_size_that_kubernetes_rewrites_is_no_change(shop: Shop) -> None:
 
 @both
 def test_the_manuals_steps_enlarge_the_claims_and_keep_the_pods(shop: Shop, install: Install) -> None:
-    section = (ROOT / "docs/run/kubernetes.md").read_text().partition("## Enlarge the volumes")[2]
+    section = MANUAL.read_text().partition("## Enlarge the volumes")[2]
     enlarge, orphan = re.findall(r"(?s)```sh\n(.*?)```", section.replace("-n prod", f"-n {shop.namespace}"))[
         :2
     ]

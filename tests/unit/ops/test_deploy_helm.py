@@ -406,7 +406,7 @@ def test_protecting_the_claims_restarts_the_pods() -> None:
 
 @needs_helm
 @pytest.mark.parametrize(("bind", "jobs"), [({}, 0), ({"bind": True}, 1), ({"bind": False}, 0)])
-def test_argo_cd_gets_the_binding_job_only_if_asked(bind: Object, jobs: int) -> None:
+def test_the_binding_job_runs_only_if_asked(bind: Object, jobs: int) -> None:
     objects = render({**SECURED, "backup": {"schedule": "@daily", **bind}})
     assert [one["kind"] for one in objects].count("Job") == jobs
 
@@ -473,6 +473,9 @@ def test_an_overridden_name_replaces_that_of_the_release_everywhere(
 ) -> None:
     values = {**SETS["issued"], "backup": {"schedule": "@daily"}} if chart == "quorate" else {}
     objects = render({**values, value: "locks"}, chart)
+    if chart == "quorate":  # The record of the name must be found without knowing that name.
+        [record] = [one for one in objects if one.get("data") == {"name": name}]
+        objects.remove(record)
     assert all(one["metadata"]["name"].startswith(name) for one in objects)
     assert {one["metadata"]["namespace"] for one in objects} == {"prod"}
     assert "shop" not in json.dumps(objects).replace(name, "")

@@ -46,7 +46,7 @@ storage:
   # Default: the cluster's own.
   className: ""
 
-# Recommended. Protects the pods' claims from pruning, and refuses stale volumes; see "Protect the claims" in the
+# Recommended. Protects the pods' claims from pruning, and checks for copied volumes; see "Protect the claims" in the
 # manual. The account that runs Helm then needs the permissions get and patch on claims.
 protectClaims: false
 
@@ -119,9 +119,9 @@ backup:
   keep: 7
   size: 10Gi
   className: ""
-  # Whether a short job mounts the new claim, so that Kubernetes binds it before the first backup. Default: when Helm
-  # or Flux creates the claim, since they may wait for it, but not with Argo CD or `helm template`.
-  bind: null
+  # Set this if you install with `helm --wait`, Flux or Terraform, which wait until the claim is bound. A short job then
+  # mounts the claim. The account that runs Helm needs the same permissions on Jobs as on CronJobs.
+  bind: false
 
 # Begins with a backup from a claim, such as a previous release's. It needs replicas: 1.
 restore:

@@ -1,9 +1,16 @@
-{{- /* Refuses to rename a cluster, since its claims have its name. `helm template` cannot look that up. */ -}}
+{{- /* The ConfigMap that records an overridden name. The path tells several clusters of one release apart. */ -}}
+{{- define "quorate.nameRecord" -}}
+{{ .Release.Name }}-name-{{ sha256sum .Template.BasePath | trunc 8 }}
+{{- end }}
+
+{{- /* Refuses to rename a cluster, since its claims have its name. `helm template` cannot look that up. The former
+name comes from a record, because Helm's account may lack the right to list StatefulSets. */ -}}
 {{- define "quorate.checkName" -}}
 {{- $name := include "quorate.fullname" . }}
 {{- $exists := or (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-founding")) }}
 {{- if and .Release.IsUpgrade (not $exists) }}
-{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (include "quorate.nameRecord" .) }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (dig "data" "name" .Release.Name $record) }}
 {{- $release := dig "annotations" "meta.helm.sh/release-name" "" .metadata }}
 {{- $chart := dig "labels" "helm.sh/chart" "" .metadata }}
 {{- $isOfThisChart := regexMatch (printf "^%s-[0-9]+[.]" $.Chart.Name) $chart }}

@@ -1,6 +1,5 @@
 {{- $name := include "quorate.fullname" . -}}
 {{- if .Values.backup.schedule }}
-{{- $binds := include "quorate.bindsBackupClaim" . }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -9,7 +8,6 @@ metadata:
   {{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
   {{- /* The claim may stay unbound until the first backup. */}}
   {{- $_ := set $keep "argocd.argoproj.io/ignore-healthcheck" "true" }}
-  {{- if $binds }}{{ $_ := set $keep "quorate.internal/binding" "true" }}{{ end }}
   {{- include "quorate.metadata" (dict "root" . "annotations" $keep) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
@@ -35,7 +33,11 @@ spec:
       activeDeadlineSeconds: 43200
       {{- $save := list "snapshot" "save" "/backups" "--keep" (toString .Values.backup.keep) "--wait" "5m" }}
       template: {{- include "quorate.backupPod" (dict "root" . "args" $save) | nindent 8 }}
-{{- if $binds }}
+{{- /* During a restore from this claim, the job could not mount it on another host than the node's. */}}
+{{- $restores := eq ((.Values.restore).claimName | default "") (print $name "-backup") }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $name "-backup") }}
+{{- /* The job is optional because it needs rights on Jobs, and a template sees neither those nor `--wait`. */}}
+{{- if and .Values.backup.bind (not $restores) (ne (dig "status" "phase" "" $claim) "Bound") }}
 ---
 # Most storage classes bind a claim only when a pod uses it. Without this job, `helm --wait` would wait for the first
 # backup. A job cannot change, so its name follows from its pod.
@@ -51,29 +53,6 @@ metadata:
 spec:
   template: {{- $pod | nindent 4 }}
 {{- end }}
-{{- end }}
-
-{{- /* Not empty if a job is to bind the backups' claim. */ -}}
-{{- define "quorate.bindsBackupClaim" -}}
-{{- $name := print (include "quorate.fullname" .) "-backup" }}
-{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace $name }}
-{{- /* During a restore from this claim, the job could not mount it on another host than the node's. */}}
-{{- $restores := eq ((.Values.restore).claimName | default "") $name }}
-{{- if and (not $restores) (ne (dig "status" "phase" "" $claim) "Bound") }}
-  {{- /* The account that created a claim without the job may have no rights on Jobs. */}}
-  {{- $isNew := or (not $claim) (dig "metadata" "annotations" "quorate.internal/binding" "" $claim) }}
-  {{- if .Values.backup.bind }}true
-  {{- else if and $isNew (kindIs "invalid" .Values.backup.bind) }}
-    {{- include "quorate: let this account list and manage Jobs, or set backup.bind=false" . }}
-  {{- end }}
-{{- end }}
-{{- end }}
-
-{{- /* Not empty if Helm can read the cluster. Otherwise, as in `helm template`, it would never see that the claim is
-bound. The job would then be applied with every change, and fail once Kustomize changes its image.
-A template cannot catch a refused lookup, but Helm's error shows the template's name. So the name is the remedy. */ -}}
-{{- define "quorate: let this account list and manage Jobs, or set backup.bind=false" -}}
-{{- if lookup "batch/v1" "Job" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
 {{- /* A pod that runs `quorate` with the volume of the backups. Takes `root` and `args`. */ -}}

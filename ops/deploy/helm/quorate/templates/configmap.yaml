@@ -16,6 +16,17 @@ kind: ConfigMap
 metadata:
   name: {{ $name }}-founding
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
+{{- if ne $name .Release.Name }}
+---
+# A later upgrade reads this name, and refuses to change it.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "quorate.nameRecord" . }}
+  {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
+data:
+  name: {{ $name | quote }}
+{{- end }}
 {{- end }}
 
 {{- define "quorate.settings" -}}
