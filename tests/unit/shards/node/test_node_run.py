@@ -23,20 +23,13 @@ from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartE
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.by_hand import FrameStream
+from tests.helpers.ports import free_port, free_ports
 
 pytestmark = pytest.mark.cluster
 
 
-async def a_port() -> int:
-    """A free port."""
-    [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    port: int = listener.socket.getsockname()[1]
-    await listener.aclose()
-    return port
-
-
-async def a_config(tmp_path: Path, *, groups: int = 2) -> NodeConfig:
-    peer, client = ("127.0.0.1", await a_port()), ("127.0.0.1", await a_port())
+def a_config(tmp_path: Path, *, groups: int = 2) -> NodeConfig:
+    peer, client = [("127.0.0.1", port) for port in free_ports(2)]
     return NodeConfig(
         name="n1",
         data=tmp_path / "n1",
@@ -98,7 +91,7 @@ async def the_map(config: NodeConfig) -> ShardMap:
 
 
 async def test_a_single_node_is_the_same_cluster_after_a_restart(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
         founded = await the_map(config)
         assert set(founded.groups) == {0, 1, 2}
@@ -113,7 +106,7 @@ async def test_a_single_node_is_the_same_cluster_after_a_restart(tmp_path: Path)
 
 
 async def test_each_start_has_a_boot_id_of_its_own(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     boots = set()
     for _ in range(2):
         async with running(config), connected(config) as client:
@@ -122,7 +115,7 @@ async def test_each_start_has_a_boot_id_of_its_own(tmp_path: Path) -> None:
 
 
 async def test_a_new_client_address_gets_into_the_map(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
         pass
     moved = replace(config, advertise=("elsewhere", 1234))
@@ -133,7 +126,7 @@ async def test_a_new_client_address_gets_into_the_map(tmp_path: Path) -> None:
 
 
 async def test_stopping_says_goodbye_to_clients(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
         stream = await trio.open_tcp_stream(*config.listen)
         client = Client(stream)
@@ -147,8 +140,8 @@ async def test_stopping_says_goodbye_to_clients(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("which", ["listen", "peer", "etcd"])
 async def test_a_port_in_use_is_reported_in_one_line(tmp_path: Path, which: str) -> None:
-    config = await a_config(tmp_path)
-    config = replace(config, etcd=((("127.0.0.1", await a_port()), ""),))
+    config = a_config(tmp_path)
+    config = replace(config, etcd=((("127.0.0.1", free_port(1)), ""),))
     address = {"listen": config.listen, "peer": config.peer, "etcd": config.etcd[0][0]}[which]
     [holder] = await trio.open_tcp_listeners(address[1], host="127.0.0.1")
     text = await fails(config, StartError)
@@ -160,14 +153,14 @@ async def test_a_port_in_use_is_reported_in_one_line(tmp_path: Path, which: str)
 
 
 async def test_a_directory_in_use_is_reported_in_one_line(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
-        other = replace(config, listen=("127.0.0.1", await a_port()))
+        other = replace(config, listen=("127.0.0.1", free_port(1)))
         assert "is already open in this process" in await fails(other, StartError)
 
 
 async def test_a_directory_of_another_node_is_reported_in_one_line(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
         pass
     other = replace(config, name="n2", cluster={"n2": config.peer})
@@ -176,7 +169,7 @@ async def test_a_directory_of_another_node_is_reported_in_one_line(tmp_path: Pat
 
 async def test_another_list_of_nodes_is_reported_in_one_line(tmp_path: Path) -> None:
     """The node stopped while it founded the cluster. Later, group 0 knows the nodes instead of the list."""
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     directory = StoreDirectory.open(config.data, config.name)
     directory.record_founding({config.name: directory.store_id})
     directory.close()
@@ -185,7 +178,7 @@ async def test_another_list_of_nodes_is_reported_in_one_line(tmp_path: Path) -> 
 
 
 async def test_a_sync_that_fails_stops_the_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     real = RocksStore.sync
     calls = 0
 
@@ -203,7 +196,7 @@ async def test_a_sync_that_fails_stops_the_node(tmp_path: Path, monkeypatch: pyt
 async def test_damage_found_by_the_engine_marks_the_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
         pass
     with monkeypatch.context() as patch:
@@ -217,7 +210,7 @@ async def test_damage_found_by_the_engine_marks_the_store(
 
 
 async def test_the_node_serves_after_invalid_input_on_both_ports(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
         for address in (config.listen, config.peer):
             for garbage in (b"GET / HTTP/1.1\r\n\r\n", b"\xff" * 100, b""):
@@ -229,8 +222,8 @@ async def test_the_node_serves_after_invalid_input_on_both_ports(tmp_path: Path)
 
 
 async def test_a_node_says_whom_it_waits_for(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
-    cluster = {**config.cluster, "n2": ("127.0.0.1", await a_port())}
+    config = a_config(tmp_path)
+    cluster = {**config.cluster, "n2": ("127.0.0.1", free_port(1))}
     async with trio.open_nursery() as nursery:
         with trio.fail_after(60):
             node = await nursery.start(run_node, replace(config, cluster=cluster))

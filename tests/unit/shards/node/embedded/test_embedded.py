@@ -118,7 +118,7 @@ async def test_opening_a_directory_twice_fails_and_does_not_disturb_the_first(tm
 
 
 async def test_a_directory_of_a_clusters_node_is_refused(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with running(config):
         with pytest.raises(quorate.DirectoryInUse):
             async with quorate.embedded(config.data):
@@ -131,7 +131,7 @@ async def test_a_directory_of_a_clusters_node_is_refused(tmp_path: Path) -> None
 
 
 async def test_a_cluster_does_not_take_an_embedded_directory(tmp_path: Path) -> None:
-    config = await a_config(tmp_path)
+    config = a_config(tmp_path)
     async with quorate.embedded(config.data):
         pass
     with pytest.raises(BaseExceptionGroup) as caught:

@@ -15,7 +15,7 @@ TIMING = replace(QUICK, missing_s=0.01, missing_s_max=0.05, awaited_s=3600)
 
 @pytest.mark.parametrize("names", ["abx", "bax"])
 async def test_a_node_reaches_a_peer_that_has_its_previous_address(names: str) -> None:
-    moved, peer, unused = await places(names, TIMING)
+    moved, peer, unused = places(names, TIMING)
     peer.cluster = {**peer.cluster, moved.name: unused.cluster["x"]}
     async with peer.running() as in_peer:
         for boot in (1, 2):
@@ -29,7 +29,7 @@ async def test_a_node_reaches_a_peer_that_has_its_previous_address(names: str) -
 
 @pytest.mark.parametrize("is_alive", [True, False])
 async def test_a_started_node_awaits_only_a_peer_that_another_reaches(is_alive: bool) -> None:
-    a, b, c, unused = await places("abcx", TIMING)
+    a, b, c, unused = places("abcx", TIMING)
     previous = ("localhost", unused.cluster.pop("x")[1])
     a.cluster = {**a.cluster, "c": ("localhost", c.cluster["c"][1]) if is_alive else previous}
     b.cluster = {**b.cluster, "c": previous}

@@ -24,6 +24,7 @@ from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.peers.peers import Peers
 from quorate.shards.runtime.process.config import Address, NodeFailed, NodeRemoved, StartError, address_text
 from tests.helpers.by_hand import Witness
+from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S
 
 QUICK = MuxTiming(
@@ -169,15 +170,8 @@ class Node:
         self.engine = FakeEngine()
 
 
-async def a_cluster(names: str = "abc") -> list[Node]:
-    cluster: dict[str, Address] = {}
-    held = []
-    for name in names:
-        [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        held.append(listener)
-        cluster[name] = ("127.0.0.1", listener.socket.getsockname()[1])
-    for listener in held:
-        await listener.aclose()
+def a_cluster(names: str = "abc") -> list[Node]:
+    cluster = {name: ("127.0.0.1", port) for name, port in zip(names, free_ports(len(names)), strict=True)}
     return [Node(name, cluster) for name in names]
 
 
@@ -193,7 +187,7 @@ async def form(*nodes: Node) -> None:
 
 
 async def test_three_nodes_form_and_each_engine_learns_of_its_peers() -> None:
-    nodes = await a_cluster()
+    nodes = a_cluster()
     await form(*nodes)
     for node, others in zip(nodes, ((2, 3), (1, 3), (1, 2)), strict=True):
         founding = node.engine.foundings[0]
@@ -204,13 +198,13 @@ async def test_three_nodes_form_and_each_engine_learns_of_its_peers() -> None:
 
 
 async def test_a_cluster_of_one_forms_alone() -> None:
-    (node,) = await a_cluster("a")
+    (node,) = a_cluster("a")
     async with node.running() as engine:
         assert [info.name for info in engine.foundings[0].nodes] == ["a"]
 
 
 async def test_sections_reach_the_engine_under_the_peers_id() -> None:
-    a, b = await a_cluster("ab")
+    a, b = a_cluster("ab")
     async with a.running() as in_a, b.running() as in_b:
         await in_a.until(lambda: bool(in_a.events))
         await in_b.until(lambda: bool(in_b.events))
@@ -221,7 +215,7 @@ async def test_sections_reach_the_engine_under_the_peers_id() -> None:
 
 
 async def test_a_restarted_node_is_reported_with_its_new_boot_id() -> None:
-    a, b = await a_cluster("ab")
+    a, b = a_cluster("ab")
     async with a.running() as in_a:
         async with b.running():
             await in_a.until(lambda: bool(in_a.events))
@@ -232,7 +226,7 @@ async def test_a_restarted_node_is_reported_with_its_new_boot_id() -> None:
 
 
 async def test_founding_continues_after_a_restart() -> None:
-    a, b, c = await a_cluster()
+    a, b, c = a_cluster()
     async with a.running(), b.running():
         await trio.sleep(0.05)
     assert not a.engine.formed
@@ -240,7 +234,7 @@ async def test_founding_continues_after_a_restart() -> None:
 
 
 async def test_a_node_that_missed_the_end_of_the_founding_learns_of_it_later() -> None:
-    a, b, c = await a_cluster()
+    a, b, c = a_cluster()
     await form(a, b, c)
     c.engine = FakeEngine()  # Its replica of group 0 was not durable yet when it crashed.
     async with a.running() as in_a, b.running(), c.running() as in_c:
@@ -250,7 +244,7 @@ async def test_a_node_that_missed_the_end_of_the_founding_learns_of_it_later() -
 
 
 async def test_a_node_with_an_emptied_directory_stops_and_the_others_go_on() -> None:
-    a, b, c = await a_cluster()
+    a, b, c = a_cluster()
     await form(a, b, c)
     for victim in (c, a):
         others = [node for node in (a, b, c) if node is not victim]
@@ -265,7 +259,7 @@ async def test_a_node_with_an_emptied_directory_stops_and_the_others_go_on() -> 
 
 
 async def test_a_node_started_with_other_groups_stops_and_says_what_differs() -> None:
-    a, b = await a_cluster("ab")
+    a, b = a_cluster("ab")
     b.groups = 8
     async with a.running() as in_a:
         await trio.sleep(0.05)
@@ -278,7 +272,7 @@ async def test_a_node_started_with_other_groups_stops_and_says_what_differs() ->
 
 @pytest.mark.parametrize("odd", ["a", "c"])
 async def test_a_node_with_another_list_stops_even_if_no_peer_dials_it(odd: str) -> None:
-    a, b, c = await a_cluster()
+    a, b, c = a_cluster()
     right = {name: address for name, address in a.cluster.items() if name != odd}
     for node in (a, b, c):
         if node.name != odd:
@@ -292,14 +286,14 @@ async def test_a_node_with_another_list_stops_even_if_no_peer_dials_it(odd: str)
 
 
 async def test_a_founding_record_that_cannot_be_written_stops_the_node() -> None:
-    a, b = await a_cluster("ab")
+    a, b = a_cluster("ab")
     b.record.error = OSError(28, "No space left on device")
     async with a.running():
         assert "No space left on device" in await b.stops(NodeFailed)
 
 
 async def test_late_client_addresses_reach_the_engine_before_the_first_map() -> None:
-    a, b = await a_cluster("ab")
+    a, b = a_cluster("ab")
     await form(a, b)
     async with a.running() as in_a:
         assert [info.client_address for info in in_a.foundings[-1].nodes] == ["client-of-a:1", ""]
@@ -317,7 +311,7 @@ async def test_a_removed_founding_node_stops_although_no_connection_was_made_sin
     knows: bool,
 ) -> None:
     """``knows``: whether it has heard that the cluster has formed."""
-    a, b, c = await a_cluster()
+    a, b, c = a_cluster()
     await form(a, b, c)
     infos = {
         NodeId(at): NodeInfo(NodeId(at), name, "", address_text(a.cluster[name]), name.encode().ljust(16))

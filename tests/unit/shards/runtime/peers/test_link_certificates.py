@@ -52,7 +52,7 @@ class Pair:
 def connected(request, tmp_path):
     @asynccontextmanager
     async def running(lapsed_beats_max=QUICK.silent_beats_max):
-        a, b = await places("ab", replace(QUICK, lapsed_beats_max=lapsed_beats_max))
+        a, b = places("ab", replace(QUICK, lapsed_beats_max=lapsed_beats_max))
         pair = Pair(tmp_path, *((a, b) if request.param == "the dialling node" else (b, a)))
         with trio.fail_after(GUARD_S):
             async with b.running(), a.running():

@@ -37,6 +37,7 @@ from quorate.shards.runtime.peers.membership import Admission, JoinRequest
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.process.config import Address
 from tests.helpers.by_hand import FrameStream, Witness
+from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S
 
 QUICK = MuxTiming(
@@ -142,16 +143,9 @@ class Place:
             nursery.cancel_scope.cancel()
 
 
-async def places(names: str, timing: MuxTiming = QUICK) -> list[Place]:
+def places(names: str, timing: MuxTiming = QUICK) -> list[Place]:
     """Nodes with free ports."""
-    cluster: dict[str, Address] = {}
-    held = []
-    for name in names:
-        [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        held.append(listener)
-        cluster[name] = ("127.0.0.1", listener.socket.getsockname()[1])
-    for listener in held:
-        await listener.aclose()
+    cluster = {name: ("127.0.0.1", port) for name, port in zip(names, free_ports(len(names)), strict=True)}
     return [Place(name, cluster, timing) for name in names]
 
 
@@ -203,7 +197,7 @@ async def raw() -> AsyncIterator[Connect]:
 
 
 async def test_each_pair_gets_one_connection_and_sections_arrive_in_order() -> None:
-    a, b, c = await places("abc")
+    a, b, c = places("abc")
     async with a.running() as in_a, b.running() as in_b, c.running() as in_c:
         for owner, others in ((in_a, "bc"), (in_b, "ac"), (in_c, "ab")):
             for other in others:
@@ -216,7 +210,7 @@ async def test_each_pair_gets_one_connection_and_sections_arrive_in_order() -> N
 
 
 async def test_a_large_round_arrives_complete() -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     async with a.running() as in_a, b.running() as in_b:
         await in_a.saw("up", "b", "b1")
         a.mux.send("b", [log(bytes(300_000)) for _ in range(20)])
@@ -225,7 +219,7 @@ async def test_a_large_round_arrives_complete() -> None:
 
 
 async def test_a_heartbeat_overtakes_a_section_that_has_begun() -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     async with a.running() as in_a, b.running() as in_b:
         await in_a.saw("up", "b", "b1")
         a.mux.send("b", [log(bytes(1 << 20))])
@@ -235,7 +229,7 @@ async def test_a_heartbeat_overtakes_a_section_that_has_begun() -> None:
 
 
 async def test_a_peer_without_the_feature_gets_neither_pieces_nor_marks(raw: Connect) -> None:
-    (b,) = await places("b")
+    (b,) = places("b")
     async with b.running() as in_b:
         peer = await raw(b)
         await peer.meet(in_b, "a", levels=OWN_LEVELS)
@@ -250,7 +244,7 @@ async def test_a_peer_without_the_feature_gets_neither_pieces_nor_marks(raw: Con
 
 
 async def test_a_restarted_peer_gets_nothing_that_was_queued_for_its_old_boot() -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     async with a.running() as in_a:
         async with b.running():
             await in_a.saw("up", "b", "b1")
@@ -269,7 +263,7 @@ async def test_a_restarted_peer_gets_nothing_that_was_queued_for_its_old_boot() 
 
 
 async def test_heartbeats_overtake_the_queue_of_a_slow_peer(raw: Connect) -> None:
-    (b,) = await places("b")
+    (b,) = places("b")
     async with b.running() as in_b:
         peer = await raw(b)
         await peer.meet(in_b, "a")
@@ -288,7 +282,7 @@ async def test_heartbeats_overtake_the_queue_of_a_slow_peer(raw: Connect) -> Non
 
 
 async def test_a_silent_peer_is_disconnected_and_one_that_only_pings_is_not(raw: Connect) -> None:
-    (b,) = await places("b", IMPATIENT)
+    (b,) = places("b", IMPATIENT)
     async with b.running() as in_b:
         peer = await raw(b)
         await peer.meet(in_b, "a")
@@ -301,7 +295,7 @@ async def test_a_silent_peer_is_disconnected_and_one_that_only_pings_is_not(raw:
 
 
 async def test_idle_connections_stay_up() -> None:
-    a, b = await places("ab", IMPATIENT)
+    a, b = places("ab", IMPATIENT)
     async with a.running() as in_a, b.running() as in_b:
         await in_a.saw("up", "b", "b1")
         await trio.sleep(IMPATIENT.beat_s * IMPATIENT.silent_beats_max * 3 / 2)
@@ -310,7 +304,7 @@ async def test_idle_connections_stay_up() -> None:
 
 
 async def test_a_newer_connection_of_a_peer_replaces_the_older_one(raw: Connect) -> None:
-    (b,) = await places("b")
+    (b,) = places("b")
     async with b.running() as in_b:
         older, newer = await raw(b), await raw(b)
         await older.meet(in_b, "a")
@@ -340,7 +334,7 @@ GARBAGE = {
 
 @pytest.mark.parametrize("what", GARBAGE)
 async def test_invalid_bytes_close_their_connection_only(raw: Connect, what: str) -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     async with a.running() as in_a, b.running() as in_b:
         await in_a.saw("up", "b", "b1")
         peer = await raw(b)
@@ -354,7 +348,7 @@ async def test_invalid_bytes_close_their_connection_only(raw: Connect, what: str
 
 
 async def test_a_slow_handshake_is_ended(raw: Connect) -> None:
-    (b,) = await places("b", replace(QUICK, handshake_s=0.1))
+    (b,) = places("b", replace(QUICK, handshake_s=0.1))
     async with b.running():
         peer = await raw(b)
         await peer.stream.send_all(b"\0")
@@ -366,7 +360,7 @@ async def test_silent_connections_make_room_for_a_peer_and_then_time_out(
 ) -> None:
     monkeypatch.setattr(mux_module, "HANDSHAKES_MAX", 3)
     mock_clock.rate = 1
-    (b,) = await places("b")
+    (b,) = places("b")
     async with b.running() as in_b:
         waiting = [await raw(b) for _ in range(3)]
         await trio.testing.wait_all_tasks_blocked(0.02)
@@ -384,7 +378,7 @@ async def test_a_host_that_fills_the_port_displaces_only_its_own_connections(
     hosts = iter(["10.0.0.1", *4 * ["10.0.0.2"]])
     monkeypatch.setattr(mux_module, "HANDSHAKES_MAX", 3)
     monkeypatch.setattr(mux_module, "counted_host", lambda host: next(hosts))
-    (b,) = await places("b")
+    (b,) = places("b")
     async with b.running() as in_b:
         connected = []
         for _ in range(5):
@@ -407,7 +401,7 @@ async def test_a_host_that_fills_the_port_displaces_only_its_own_connections(
 async def test_a_hello_from_the_wrong_node_is_refused(
     raw: Connect, changes: dict[str, str], text: str
 ) -> None:
-    (b,) = await places("b")
+    (b,) = places("b")
     async with b.running() as in_b:
         peer = await raw(b)
         hello = Hello(PEER_VERSION, Purpose.CARRY, "a", "b", bytes(16), bytes(16), b"")._replace(**changes)  # type: ignore[arg-type]  # by name
@@ -419,7 +413,7 @@ async def test_a_hello_from_the_wrong_node_is_refused(
 
 
 async def test_a_refused_peer_gets_the_reason_and_is_not_up() -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     async with b.running() as in_b:
         in_b.refusal = Refusal(RefusalCode.STOP, "wiped")
         async with a.running() as in_a:
@@ -429,7 +423,7 @@ async def test_a_refused_peer_gets_the_reason_and_is_not_up() -> None:
 
 
 async def test_the_latest_cause_is_known_for_each_peer_that_cannot_be_reached() -> None:
-    first, second = await places("ab")
+    first, second = places("ab")
     async with first.running():
         with trio.fail_after(GUARD_S):
             while "b" not in first.mux.problems():  # noqa: ASYNC110  # There is no event for it.
@@ -442,7 +436,7 @@ async def test_the_latest_cause_is_known_for_each_peer_that_cannot_be_reached() 
 
 
 async def test_a_node_probes_peers_that_do_not_dial_it() -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     a.cluster = {"a": a.cluster["a"]}  # a does not list b, so it does not dial it.
     async with a.running() as in_a:
         in_a.refusal = Refusal(RefusalCode.STOP, "not in the list")
@@ -453,7 +447,7 @@ async def test_a_node_probes_peers_that_do_not_dial_it() -> None:
 
 
 async def test_a_peer_that_breaks_the_protocol_is_disconnected_and_may_connect_again() -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     async with a.running() as in_a, b.running() as in_b:
         await in_a.saw("up", "b", "b1")
         await in_b.saw("up", "a", "a1")
@@ -470,7 +464,7 @@ async def test_a_refusal_shows_no_control_characters() -> None:
 
 
 async def test_a_changed_statement_reaches_every_peer_that_is_up() -> None:
-    a, b, c = await places("abc")
+    a, b, c = places("abc")
     async with a.running() as in_a, b.running() as in_b, c.running() as in_c:
         for owner in (in_b, in_c):
             await owner.saw("up", "a", "a1")
@@ -490,7 +484,7 @@ def test_a_malformed_hello_is_refused() -> None:
 
 
 async def test_a_statement_that_changes_during_a_handshake_is_sent_again(raw: Connect) -> None:
-    a, b = await places("ab")
+    a, b = places("ab")
     async with b.running() as in_b:
         peer = await raw(b)
         hello = Hello(PEER_VERSION, Purpose.CARRY, "a", "b", b"a".ljust(16), b"boot".ljust(16), b"")

@@ -168,7 +168,7 @@ async def test_a_node_raises_the_limit_of_descriptors_before_it_opens_its_store(
 
     monkeypatch.setattr(StoreDirectory, "open", observed)
     with descriptors_limited_to(500):
-        async with running(await a_config(tmp_path)):
+        async with running(a_config(tmp_path)):
             pass
     [(soft, hard)] = seen
     assert soft == hard > 500
