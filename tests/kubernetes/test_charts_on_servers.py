@@ -64,11 +64,14 @@ class Shop:
         command = "helm", "-n", self.namespace, "upgrade", "--install", "--skip-crds", "shop", str(chart)
         return self.kubernetes.run(*command, "-f", "-", *options, given=json.dumps(values), fails=fails)
 
+    def render(self, values: Object, *options: str, chart: Path = CHARTS / "quorate") -> str:
+        command = "helm", "-n", self.namespace, "template", "shop", str(chart), "-f", "-"
+        printed = self.kubernetes.run(*command, *options, given=json.dumps(values))
+        return printed[printed.index("---") :]
+
     def template(self, values: Object) -> None:
         """Renders without the API server and applies the result, as Argo CD does."""
-        command = "helm", "-n", self.namespace, "template", "shop", str(CHARTS / "quorate"), "-f", "-"
-        rendered = self.kubernetes.run(*command, "--api-versions=batch/v1/Job", given=json.dumps(values))
-        self.kubernetes.kubectl("apply", "-f", "-", given=rendered[rendered.index("---") :])
+        self.kubernetes.kubectl("apply", "-f", "-", given=self.render(values, "--api-versions=batch/v1/Job"))
 
     def controller(self, values: Object) -> None:
         """Applies the controller's objects for the resources, as the API server has stored them."""
@@ -214,10 +217,8 @@ def test_a_pipeline_of_the_previous_release_can_still_change_the_rendered_image(
 ) -> None:
     values = {**PLAIN, **BACKUP, "image": {"repository": "quorate", "tag": "rendered"}}
     for tag, charts in enumerate([previous, CHARTS, CHARTS]):
-        command = "helm", "-n", shop.namespace, "template", "shop", str(charts / "quorate"), "-f", "-"
-        rendered = shop.kubernetes.run(*command, option, "--take-ownership", given=json.dumps(values))
-        objects = rendered[rendered.index("---") :].replace("quorate:rendered", f"quorate:{tag}")
-        shop.kubectl("apply", "-f", "-", given=objects)
+        rendered = shop.render(values, option, "--take-ownership", chart=charts / "quorate")
+        shop.kubectl("apply", "-f", "-", given=rendered.replace("quorate:rendered", f"quorate:{tag}"))
     assert shop.get("statefulset/shop")["spec"]["template"]["spec"]["containers"][0]["image"] == "quorate:2"
 
 
