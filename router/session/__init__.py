@@ -13,7 +13,7 @@ The other modules:
 - ``calls.py``, ``dispatcher.py``: calls, and their way from start to outcome
 - ``names.py``, ``catalog.py``: resolving names; deleting and listing primitives
 - ``groups.py``, ``slot_commands.py``, ``pipelines.py``: the calls of one group, and the commands of one slot
-- ``keepalives.py``: renewing leases
+- ``keepalives.py``, ``pins.py``: renewing leases, and for how long
 - ``reads.py``: follower reads
 - ``streams.py``, ``held_answers.py``: a watch's buffers, and answers that wait for events
 - ``connections.py``, ``routes.py``, ``cluster.py``: connections, the route to each group, and the shard map

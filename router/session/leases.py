@@ -27,6 +27,7 @@ again, and that clock runs while the host sleeps. A process can still be paused 
 action. Only a fencing token protects against that.
 
 ``joins.py`` keeps the same order while a slot moves, and ``router/client/holds.py`` while a lock is deleted.
+``pins.py`` says for how long the client keeps a lease.
 """
 
 from __future__ import annotations
@@ -130,12 +131,13 @@ class SlotLease:
     """The lease under which locks and other things are held in a slot. If the slot moves to another group,
     this object follows it to its lease there."""
 
-    __slots__ = ("_hold_count", "_watchers", "clock")
+    __slots__ = ("_hold_count", "_is_pinned", "_watchers", "clock")
 
     def __init__(self, clock: LeaseClock) -> None:
         self.clock = clock
         """The lease of the present registration."""
         self._hold_count = 0
+        self._is_pinned = False
         self._watchers: set[Any] = set()
 
     def hold(self) -> None:
@@ -145,6 +147,12 @@ class SlotLease:
     def release(self) -> None:
         self.clock.release()
         self._hold_count -= 1
+
+    def pin(self) -> None:
+        """Keeps the lease in use until it is lost or the client closes. May be repeated."""
+        if not self._is_pinned:
+            self._is_pinned = True
+            self.hold()
 
     def watch(self, watcher: Any) -> None:
         """Registers ``watcher`` to be notified when the lease is lost."""

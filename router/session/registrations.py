@@ -58,6 +58,7 @@ from quorate.primitives.wire.records import (
 from quorate.router.session.calls import Call, CallKind, SessionContext, client_closed, doubt_of, session_lost
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.leases import LeaseClock
+from quorate.router.session.pins import pins_lease
 from quorate.router.session.pipelines import Pipeline
 from quorate.router.session.slot_commands import Pace, SlotCommands
 
@@ -339,6 +340,8 @@ class Registration(SlotCommands):
 
     def _command_answered(self, now_ms: int, call: Call, answer: Answer) -> None:
         pipeline, code = self.pipelines[call.slot], answer.code
+        if pins_lease(call, answer) and (lease := self.slot_lease(call.slot)) is not None:
+            lease.pin()
         if code == Code.ANSWERS_FULL:
             pipeline.answers_full()
         if code == Code.OUT_OF_ORDER or code == Code.ANSWERS_FULL:
