@@ -44,22 +44,28 @@ RELEASED: Final = "released"
 """The state after a release."""
 
 
-class BoundEntries(dict[bytes, Lease]):
-    """By key: the leases that are kept alive for entries that a handle bound to the session."""
+class BoundEntries(dict[bytes, tuple[Lease, int]]):
+    """By key: the leases that are kept alive for entries that a handle bound to the session, each with the
+    revision of that write. Tasks may get their answers in any order, so revisions order the writes."""
 
     __slots__ = ()
 
-    def keep(self, key: bytes, lease: Lease) -> None:
-        """Keeps the lease for an entry that was bound just now."""
+    def keep(self, key: bytes, lease: Lease, revision: int) -> None:
+        """Keeps the lease for an entry that was bound at ``revision``."""
         lease.hold()
-        self.drop(key)
-        self[key] = lease
+        previous = self.get(key)
+        if previous is not None:
+            previous[0].release()
+            revision = max(revision, previous[1])
+        self[key] = lease, revision
 
-    def drop(self, key: bytes) -> None:
-        """Releases the lease of an entry that was removed or set again."""
-        lease = self.pop(key, None)
-        if lease is not None:
-            lease.release()
+    def drop(self, key: bytes, revision: int) -> None:
+        """Releases the lease of an entry that was removed or set again, unless it was bound after
+        ``revision``."""
+        kept = self.get(key)
+        if kept is not None and kept[1] <= revision:
+            del self[key]
+            kept[0].release()
 
 
 class Interrupted(Exception):

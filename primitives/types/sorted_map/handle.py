@@ -15,6 +15,7 @@ from quorate.primitives.public import publish
 from quorate.primitives.types.map.handle import Map, lifetime, value_of_row
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.codec import Key, decode_key, read_key
+from quorate.primitives.wire.operations import ENTRY_HEADER
 
 T = TypeVar("T")
 
@@ -104,7 +105,7 @@ class SortedMap(Map[V]):
         return None if row is None else self._popped(row)
 
     def _popped(self, row: tuple[bytes, bytes]) -> tuple[Key, V]:
-        self._bound.drop(row[0])
+        self._bound.drop(row[0], ENTRY_HEADER.unpack_from(row[1])[0])
         return self._item(*row)
 
     async def append(
@@ -120,7 +121,7 @@ class SortedMap(Map[V]):
         more = [*lifetime(ttl, session)]
         key = await append(self._port, self._ref, prefix, more, self._codec.encode(value), deferred=session)
         if session:
-            self._keep(key)
+            self._keep(key, 0)  # The key is new, so all other writes to it are later.
         return decode_key(key)
 
     def range(

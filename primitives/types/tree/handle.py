@@ -160,7 +160,7 @@ class Tree(WatchedHandle, Generic[V]):
         if answer is None:
             return None
         if session:
-            self._bound.keep(answer.result, self._port.lease(self._ref))
+            self._bound.keep(answer.result, self._port.lease(self._ref), answer.revision)
         made: str = _decoded(answer.result)
         return made
 
@@ -252,7 +252,7 @@ class Tree(WatchedHandle, Generic[V]):
         if answer.code != Code.OK:  # Another client removed the rest, or set the node's value.
             return False
         for key in [key for key in self._bound if key.startswith(data)]:
-            self._bound.drop(key)
+            self._bound.drop(key, answer.revision)
         return True
 
     def children(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[str]:
