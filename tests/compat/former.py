@@ -20,7 +20,15 @@ from tests.helpers.archives import unpack
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 ARCHIVES: Final = ROOT / "tests" / "fixtures" / "releases"
-LEVELS: Final = {"a58100e": 1, "90a6625": 2, "7963c63": 4, "b80184d": 5, "d64f9b6c": 7, "2cee5d30": 12}
+LEVELS: Final = {
+    "a58100e": 1,
+    "90a6625": 2,
+    "7963c63": 4,
+    "b80184d": 5,
+    "d64f9b6c": 7,
+    "2cee5d30": 12,
+    "16af584d": 13,
+}
 """Their commits, each with the highest level that it knows."""
 RELEASES: Final = tuple(LEVELS)
 """The first one's clients and nodes state no range of versions."""

@@ -32,6 +32,7 @@ LAUNCHERS: Final = (
     "quorate.bench.harness",
     "quorate.bench.verify.postgres",
     "tests.helpers.loaded_command",
+    "tests.helpers.progress",
 )
 """Internal names that tests may use, since they only run the command line or start servers."""
 _INTERNAL: Final = re.compile(r"\bquorate\.(?:ops|bench|shards|router|raftgroup|primitives)\.[\w.]+")

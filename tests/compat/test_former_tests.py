@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 import pytest
 
 from quorate.primitives.levels import LEVEL
-from tests.compat.former import LEVELS, RELEASES
+from tests.compat.former import LEVELS, RELEASES, ROOT
 from tests.compat.former_tests import archive_of, is_test_file, public_tests
 from tests.helpers.archives import unpack
 from tests.helpers.devprocess import CODE, environment
@@ -128,6 +128,13 @@ def test_the_archive_has_the_tests_of_the_examples_the_manual_and_the_command_li
     needed = ("examples", "example_programs", "tutorial", "operators_guide", "cli_primitives", "plugin")
     assert {f"test_{name}" for name in needed} <= {Path(file).stem for file in FILES}
     assert len(FILES) >= 40
+
+
+def test_the_next_archive_keeps_the_files_of_this_one() -> None:
+    """One internal import in a shared helper would leave out every file that uses the helper."""
+    sources = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in ROOT.glob("tests/**/*.py")}
+    lost = (sources.keys() & FILES) - public_tests(sources)
+    assert not lost, f"these files or their helpers now name something internal: {sorted(lost)}"
 
 
 @pytest.mark.parametrize(

@@ -250,16 +250,13 @@ class Languages(_Interpreted):
     def play(self, number: int) -> None:
         stage, episode = self._stage, Episode(f"languages-{self.scene.seed}-{number}")
         types = self.share([*BY_TYPE], number)
-        # A node of the previous release cannot resume the watch of a name that does not exist yet.
-        is_mixed = self.hosts.previous in self.hosts.code.values()
-        watching = [stage.first] if is_mixed else [stage.first, stage.rival]
         stage.running = {}
         with ExitStack() as stack:
             stack.callback(self.judge, episode)
             expected = stack.enter_context(watched_by_python(stage.python, episode))
             watchers = stage.begin(
                 Watcher(episode, program, type, expected[type])
-                for program in watching
+                for program in (stage.first, stage.rival)
                 for type in types
                 if type in WATCHED
             )

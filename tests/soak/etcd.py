@@ -42,8 +42,6 @@ class Gateway:
         self._hosts, self._random = hosts, random
         self._stack: Final = ExitStack()
         self._client: EtcdClient | None = None
-        self._password = ""
-        self._is_at_previous_release = False
 
     def kill(self) -> None:
         self.is_killed = True
@@ -52,26 +50,20 @@ class Gateway:
     def _connect(self) -> EtcdClient:
         certs, host = self._hosts.certs, self._random.choice(NAMES)
         address = self._hosts.address(host, "etcd", self._random.randrange(PROCESSES))
-        self._is_at_previous_release = self._hosts.code[host] == self._hosts.previous
         tls = ssl.create_default_context(cafile=certs / "ca.crt")
         tls.load_cert_chain(certs / "etcd.crt", certs / "etcd.key")
         with EtcdClient(address, GUARD_S, tls=tls) as client:
-            self._password = self._token()
+            password = self._token()
             try:
-                login = client.ask("Authenticate", name="etcd", password=self._password)["token"]
+                login = client.ask("Authenticate", name="etcd", password=password)["token"]
             except Refused as error:
-                if self._token() != self._password:
+                if self._token() != password:
                     raise ConnectionError("the token was rotated during the login") from error
                 raise
         return self._stack.enter_context(EtcdClient(address, GUARD_S, tls=tls, token=login))
 
     def _token(self) -> str:
         return self._hosts.token_file("etcd").read_text().strip()
-
-    def _means_revoked(self, error: Exception) -> bool:
-        """The previous release says "permission denied" if a token is revoked during a call."""
-        is_denied = isinstance(error, Refused) and error.status == Status.PERMISSION_DENIED
-        return is_denied and self._is_at_previous_release and self._token() != self._password
 
     @contextmanager
     def _connected(self) -> Iterator[EtcdClient]:
@@ -84,7 +76,7 @@ class Gateway:
         except (OSError, ProtocolError, Refused) as error:
             self._client = None
             self._stack.close()
-            if not _is_passing(error) and not self._means_revoked(error):
+            if not _is_passing(error):
                 raise
             raise Failed("Unavailable", retry, repr(error)) from error
 

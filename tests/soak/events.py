@@ -21,7 +21,7 @@ from tests.soak.hosts import COMMAND_S, GUEST, NAMES, PATIENCE_S, PROCESSES, USE
 
 UPGRADE: Final = ("upgrade_host",) * len(NAMES) + ("raise_level",)
 AFTER_UPGRADE: Final = ("hang_disk", "drain_host", "starve_host", "change_replicas", "miss_host")
-"""Events that the previous release cannot handle."""
+"""Events that the first cycle leaves until after the upgrade, so that the upgrade ends early."""
 REPEATED: Final = (
     *AFTER_UPGRADE,
     "kill_process",

@@ -14,12 +14,12 @@ from typing import Any, Final
 
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.verify.workloads.machine import Tally
-from tests.compat.former import take_former_release
+from tests.compat.former import RELEASES, take_former_release
 from tests.helpers.devprocess import CODE, free_port, kill_and_wait, quorate
 from tests.helpers.hanging_disks import hanging_while
 from tests.helpers.waiting import GUARD_S, wait_until
 
-PREVIOUS: Final = "2cee5d30"
+PREVIOUS: Final = RELEASES[-1]
 """The release that bootstraps the cluster."""
 NAMES: Final = ("n1", "n2", "n3")
 GUEST: Final = "n4"
