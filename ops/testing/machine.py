@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -21,7 +22,7 @@ from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.machine_base import StateMachine
 from quorate.primitives.types.machine.machine_loading import machine_name, register
 from quorate.primitives.types.machine.machine_steps import caught
-from quorate.primitives.wire.codec import Key, Value, encode_value, read_key, read_value
+from quorate.primitives.wire.codec import Key, Value, as_builtins, encode_value, read_key, read_value
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import (
     Answer,
@@ -40,6 +41,8 @@ from quorate.primitives.wire.records import (
     encode_register,
 )
 
+__tracebackhide__: Final = True
+"""Makes pytest show the lines of the test and of the state machine, without those in between."""
 _SLOT: Final = SlotId(0)
 _EPOCH: Final = 1
 _TIMEOUT_MS: Final = 10_000
@@ -83,18 +86,22 @@ class _Rows:
 class _Replica:
     """One copy of the machine. ``restarts``: it goes on from its rows after each entry."""
 
-    def __init__(self, *, restarts: bool) -> None:
+    def __init__(self, unix_clock: Callable[[], int], *, restarts: bool) -> None:
+        self._unix_clock: Final = unix_clock
         self._restarts: Final = restarts
         self.rows: Final = _Rows()
-        self.applier = Applier(GroupId(1), self.rows, machines())
+        self.applier = self._open()
         self.applier.initialize([_SLOT], _EPOCH)
+
+    def _open(self) -> Applier:
+        return Applier(GroupId(1), self.rows, machines(), unix_clock=self._unix_clock)
 
     def apply(self, entry: bytes) -> Applied:
         applied = self.applier.apply(entry)
         self.applier.flush(self.rows)
         if self._restarts:
             watched = self.applier.watched
-            self.applier = Applier(GroupId(1), self.rows, machines())
+            self.applier = self._open()
             self.applier.watched.update(watched)
         return applied
 
@@ -115,7 +122,7 @@ class Caller:
         command raised another error, which is the ``__cause__``. Then nothing has changed."""
         kind = self._machine.kind
         args: list[Any] = [machine_name(kind), kind.VERSION, command]
-        body = encode_value(list(arguments))
+        body = encode_value(as_builtins(list(arguments)))
         answer = self._send(
             command, self._machine._primitive, type=MachineMachine.TYPE, op=Op.CALL, args=args, body=body
         )
@@ -154,14 +161,17 @@ class TestedMachine:
 
     __test__ = False  # for pytest
 
-    def __init__(self, kind: type[StateMachine]) -> None:
+    def __init__(self, kind: type[StateMachine], *, unix_ms: int | None = None) -> None:
+        if unix_ms is not None and (type(unix_ms) is not int or unix_ms < 0):
+            raise ValueError(f"unix_ms is an int, the milliseconds since 1970, not {unix_ms!r}")
+        self._started_ms: Final = int(time.time() * 1000) if unix_ms is None else unix_ms
         self._counted: Final = Counted()
         self.kind = kind
         self.events: Final[list[tuple[Key, Value]]] = []
         """Key and value of each event that it has sent."""
         self._ids = 0
         self._now_ms = 0
-        self._replicas: Final = (_Replica(restarts=False), _Replica(restarts=True))
+        self._replicas: Final = [_Replica(lambda: self.unix_ms, restarts=one) for one in (False, True)]
         self._caller: Final = Caller(self)
         args, body = create_arguments("", "tested", MachineMachine.TYPE, 0, machine_name(kind).encode())
         created = self._caller._send(
@@ -170,6 +180,11 @@ class TestedMachine:
         self._primitive: PrimitiveId = PrimitiveId(_SLOT, decode_found(created.result).revision)
         for replica in self._replicas:
             replica.applier.watched.add(TARGET.pack(_SLOT, *self._primitive, 0))
+
+    @property
+    def unix_ms(self) -> int:
+        """The Unix time that the state machine sees. Only :meth:`advance` moves it."""
+        return self._started_ms + self._now_ms
 
     @property
     def kind(self) -> type[StateMachine]:
@@ -189,7 +204,7 @@ class TestedMachine:
     def ask(self, query: str, *arguments: Value) -> Any:
         """Returns the result of a query."""
         args: list[Any] = [machine_name(self.kind), self.kind.VERSION, query]
-        body = encode_value(list(arguments))
+        body = encode_value(as_builtins(list(arguments)))
         record = Query(
             slot=_SLOT,
             epoch=_EPOCH,
@@ -212,8 +227,9 @@ class TestedMachine:
         return Caller(self)
 
     def advance(self, seconds: float) -> None:
-        """Lets time pass, and calls what ``StateMachine.after`` has asked for. Raises ``QuorateError`` if one
-        of these calls fails: its changes are undone, and it is not repeated."""
+        """Moves the clocks forward in one jump, then runs the timers that are due. So a timer that sets
+        itself again runs once for each jump. Raises ``QuorateError`` if a timer fails: its changes are
+        undone, and it is not repeated."""
         self._now_ms += math.ceil(seconds * 1000)
         while (due_ms := self._replicas[0].applier.next_deadline_ms) is not None and due_ms <= self._now_ms:
             self._apply("timer", encode_fire(Fire(_FIRES)))
@@ -223,7 +239,7 @@ class TestedMachine:
         return self._ids.to_bytes(16, "big")
 
     def _apply(self, what: str, record: bytes) -> Answer:
-        entry = encode_entry(self._now_ms, [record])
+        entry = encode_entry(self._now_ms, [record], unix_ms=self.unix_ms)
         with self._counted.counting(), _showing_causes():
             applied = [replica.apply(entry) for replica in self._replicas]
             _compare(what, [one.answers for one in applied])
@@ -273,7 +289,7 @@ def _checked(answer: Answer) -> Answer:
     raise ERRORS.get(answer.code, QuorateError)(answer.result.decode())
 
 
-def machine(kind: type[StateMachine]) -> TestedMachine:
+def machine(kind: type[StateMachine], *, unix_ms: int | None = None) -> TestedMachine:
     """Runs a state machine of your own without a cluster, for its tests::
 
         def test_a_higher_bid_wins():
@@ -284,8 +300,10 @@ def machine(kind: type[StateMachine]) -> TestedMachine:
     Two replicas run everything, one of which restarts after each call. If they differ, the call raises
     AssertionError. If the source of the class can be found, it is checked like on the start of a node, and a
     call with more than 100,000 steps is stopped.
+
+    ``unix_ms`` is the Unix time at which the state machine starts; by default the present one.
     """
-    return TestedMachine(kind)
+    return TestedMachine(kind, unix_ms=unix_ms)
 
 
 publish(Caller, TestedMachine, module="quorate.testing")

@@ -19,10 +19,9 @@ from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.comparing import HALTED_TEXT, Comparing
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.instances import Instance
-from quorate.primitives.host.tables import Tables
 from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
-from quorate.primitives.replicated.machine import Result, RowsExceeded
+from quorate.primitives.replicated.machine import Result
 
 
 class CallFailed(Exception):
@@ -35,10 +34,9 @@ class Guard:
     CPU time does not harm the node. The caller must set a savepoint before each call, and undo a failed
     call."""
 
-    __slots__ = ("_comparing", "_context", "_group", "_tables")
+    __slots__ = ("_comparing", "_context", "_group")
 
-    def __init__(self, group: int, context: HostContext, tables: Tables, comparing: Comparing) -> None:
-        self._tables: Final = tables
+    def __init__(self, group: int, context: HostContext, comparing: Comparing) -> None:
         self._group: Final = group
         self._context: Final = context
         self._comparing: Final = comparing
@@ -111,23 +109,19 @@ class Guard:
             if isinstance(error, (Exception, InvariantViolation)) and not isinstance(error, RecursionError):
                 raise
             if not is_query:
-                self._rewind(instance, events)
+                self._rewind(events)
             return None, error
         if is_query:
             text = f"a query failed, because {reason}"
             self._comparing.report(instance, text)
             raise CallFailed(text)
-        self._rewind(instance, events)
+        self._rewind(events)
         self._comparing.halt(instance, reason)
         raise CallFailed(HALTED_TEXT)
 
-    def _rewind(self, instance: Instance, events: int) -> None:
+    def _rewind(self, events: int) -> None:
         """Undoes an interrupted call to a user's state machine, so that the state does not depend on where
         the call was interrupted. Also resets the count of written rows, and sets the counter for event ids
         back to ``events``."""
-        context, failure = self._context, self._tables.failure
-        if failure is not None and not isinstance(failure, RowsExceeded):
-            raise failure
-        context.rollback()
-        context.begin(instance, context.session, context.sequence)
-        context.renumber_events(events)
+        self._context.start_over()
+        self._context.renumber_events(events)

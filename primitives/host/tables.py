@@ -231,12 +231,12 @@ class Tables:
         self._allowed = 0
         return written
 
-    def allow(self, rows: int) -> None:
-        """Raises the current command's limit of written rows by ``rows``, and its limit of scanned rows in
-        proportion."""
+    def allow(self, rows: int, scanned: int | None = None) -> None:
+        """Raises the current command's limit of written rows by ``rows``, and its limit of scanned rows by
+        ``scanned``, or else in proportion."""
         self._allowed += rows
         self._rows_left += rows
-        self._scans_left += SCANS_A_ROW * rows
+        self._scans_left += SCANS_A_ROW * rows if scanned is None else scanned
 
     def used(self) -> int:
         """Returns how many rows the current command has written to state machines' tables. Bookkeeping rows,

@@ -83,16 +83,21 @@ class Timers:
         self._note(handle)
         return handle
 
-    def arm_apart(self, deadline_ms: int, revision: int, target: bytes, payload: bytes) -> bytes:
+    def arm_apart(
+        self, deadline_ms: int, revision: int, target: bytes, payload: bytes, owner: bytes = b""
+    ) -> bytes:
         """Creates a timer for a user's state machine, and returns the timer's key.
 
         :meth:`arm` builds keys from a group-wide counter. But a user's code may diverge and create different
         timers on different replicas, which would then shift the keys of all other timers. So this key is
         built from the command's ``revision``, and the counter does not change.
+
+        The key ends with ``owner``. Without that, state machines overwrite each other's timers when the end
+        of a session calls them at one revision, and an imported key may equal a new one.
         """
         within = min(len(self._undo), (1 << _WRITES_BITS) - 1)
         number = _APART | (revision & (1 << _REVISION_BITS) - 1) << _WRITES_BITS | within
-        handle = _HANDLE.pack(deadline_ms, number)
+        handle = _HANDLE.pack(deadline_ms, number) + owner
         self._table.put(handle, target + payload)
         self._note(handle)
         return handle
@@ -128,10 +133,13 @@ class Timers:
         their deadlines."""
         return self._table.scan(after + b"\0" if after else b"")
 
+    def belongs_to(self, handle: bytes, target: bytes) -> bool:
+        """Whether ``handle`` is the key of a pending timer of the partition with the address ``target``."""
+        row = self._table.get(handle)
+        return row is not None and row.startswith(target)
+
     def disarm(self, handle: bytes) -> None:
         """Removes a timer, if it exists."""
-        if len(handle) != HANDLE_BYTES:
-            raise ValueError("not the handle of a timer")
         self._table.delete(handle)
         if handle == self._first:
             self._known = False

@@ -62,6 +62,8 @@ class ManualClock:
         """The time."""
         return self.now_ms
 
+    unix_ms = monotonic_ms
+
     def monotonic_us(self) -> int:
         """The time in microseconds. It costs what a real clock does."""
         SYSTEM_CLOCK.monotonic_us()

@@ -530,6 +530,8 @@ class SingleNode:
         """The node's clock."""
         return self._now_ms
 
+    unix_ms = monotonic_ms
+
     def monotonic_us(self) -> int:
         """The same in microseconds. It costs what a real clock does."""
         SYSTEM_CLOCK.monotonic_us()

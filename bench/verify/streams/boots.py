@@ -61,6 +61,8 @@ class PatientClock:
             raise InvariantViolation(f"{self._name} spins")
         return self._clock.monotonic_ms()
 
+    unix_ms = monotonic_ms
+
     def monotonic_us(self) -> int:
         return self.monotonic_ms() * 1000
 
@@ -168,6 +170,8 @@ class SimPlatform:
     def monotonic_ms(self) -> int:
         self.require()
         return self._clock.monotonic_ms()
+
+    unix_ms = monotonic_ms
 
     def monotonic_us(self) -> int:
         self.require()

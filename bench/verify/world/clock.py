@@ -90,6 +90,8 @@ class Clock:
         """The time of this clock; it never goes back."""
         return self._base_ms + (self._heap.now_ms - self._since_ms) * self.rate_ppm // PPM
 
+    unix_ms = monotonic_ms
+
     def monotonic_us(self) -> int:
         """The same in microseconds."""
         return self.monotonic_ms() * 1000

@@ -135,6 +135,8 @@ _CHANGING: Final = frozenset(
 """Methods that change a list, dict or set."""
 _ORDERING: Final = frozenset(("enumerate", "iter", "list", "map", "reversed", "tuple", "zip"))
 """These keep the order of a set."""
+_INHERITED: Final = frozenset(("after", "cancel", "emit", "hold", "is_alive", "now_ms", "session", "unhold"))
+"""The names that ``StateMachine`` offers to its subclasses."""
 
 
 def imports(tree: ast.Module, package: str = "") -> dict[str, str]:
@@ -198,7 +200,7 @@ class Search:
                 if root in seen:
                     continue
                 seen.add(root)
-                found = [*search._forgotten(root), *_roots_of_numbers(root)]
+                found = [*search._forgotten(root), *search._replaced(root), *_roots_of_numbers(root)]
                 if root not in checked:
                     found += search._within(root)
                 yield from ((search._path, line, text) for line, text in found)
@@ -269,6 +271,18 @@ class Search:
                 if isinstance(one, ast.ClassDef):
                     yield from search._lineage(one)
 
+    def _replaced(self, root: Definition) -> Iterator[tuple[int, str]]:
+        """Each method or table that hides a name of ``StateMachine``, unless the class shows that it
+        knows."""
+        if not (isinstance(root, ast.ClassDef) and self._is_machine(root)):
+            return
+        source = ast.unparse(root)
+        for node in root.body:
+            for name in _INHERITED.intersection(_stored([node])):
+                if f"super().{name}" not in source and f"StateMachine.{name}" not in source:
+                    text = f"{root.name}.{name} replaces quorate.StateMachine.{name}, also in self.{name}"
+                    yield node.lineno, f"{text}: rename it, or write super().{name} for the original"
+
     def _forgotten(self, root: Definition) -> Iterator[tuple[int, str]]:
         """Each line that changes something which does not last."""
         remedy = "keep what must last in a quorate.StateTable"
@@ -284,6 +298,8 @@ class Search:
                 f"{owner}.{name}" for owner in ("cls", "self", root.name) for name in _containers(body)
             }
             tables = frozenset(f"self.{name}" for name in _containers(body, frozenset(("StateTable",))))
+        for copy in _lost_copies(root, tables):
+            yield copy.lineno, f"{copy.id} is a copy, and the table does not change with it: set the row anew"
         for one in _changes(root, lasting, tables):
             text = ast.unparse(one)
             if _is_row(one, tables):
@@ -336,7 +352,9 @@ class Search:
             if dot and module in _MODULES and not _is_harmless(meaning):
                 remedy = "pass what it gives as an argument of the command"
                 if module in ("datetime", "time"):
-                    remedy = "self.now_ms is the replicated time"
+                    remedy = (
+                        "use self.unix_ms; self.now_ms is the replicated time of timers, and starts near 0"
+                    )
                 return f"{meaning} differs between replicas: {remedy}"
         return ""
 
@@ -429,6 +447,32 @@ def _changes(node: ast.AST, lasting: frozenset[str], tables: frozenset[str]) -> 
             yield one
     for part in ast.iter_child_nodes(node):
         yield from _changes(part, lasting, tables)
+
+
+def _lost_copies(root: Definition, tables: frozenset[str]) -> Iterator[ast.Name]:
+    """Each change of a variable that has a table's value, if the method never passes that value on."""
+    for function in (one for one in root.body if isinstance(one, ast.FunctionDef)):
+        nodes = list(ast.walk(function))
+        copies = {_copy_in(node, tables) for node in nodes} - {""}
+        used = [node.value for node in nodes if isinstance(node, (ast.Attribute, ast.Subscript))]
+        used += [node.test for node in nodes if isinstance(node, ast.If)]
+        for test in (node for node in nodes if isinstance(node, (ast.Compare, ast.UnaryOp))):
+            used += [one for one in ast.iter_child_nodes(test) if isinstance(one, ast.Name)]
+        copies -= {name_of(node) for node in nodes if _is_read(node) and node not in used}
+        for statement in function.body:
+            changed = _changes(statement, frozenset(copies), frozenset())
+            yield from (one for one in changed if isinstance(one, ast.Name) and one.id in copies)
+
+
+def _copy_in(node: ast.AST, tables: frozenset[str]) -> str:
+    """The variable to which a statement gives a table's value; empty if there is none."""
+    if isinstance(node, ast.Assign) and _is_row(node.value, tables):
+        return name_of(node.targets[0])
+    if isinstance(node, ast.For):
+        source = ast.unparse(node.iter).removeprefix("list(").partition("(")[0]
+        if source.rpartition(".")[0] in tables:
+            return name_of(node.target.elts[-1] if isinstance(node.target, ast.Tuple) else node.target)
+    return ""
 
 
 def _roots_of_numbers(node: ast.AST) -> Iterator[tuple[int, str]]:

@@ -294,21 +294,27 @@ class Proposals:
             self._keeps_order = True
 
     def enter(
-        self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int = 0, level: int = 0
+        self,
+        replica: Ordering,
+        log_time_ms: int,
+        waiters: Waiters,
+        now_us: int = 0,
+        level: int = 0,
+        unix_ms: int = 0,
     ) -> None:
         """Packs queued records into entries, proposes as many entries as ``replica`` accepts, and registers
         their requests with ``waiters``. ``now_us`` is the arrival time of the records added since the last
-        call. ``level`` is the feature level that the entries carry, or 0."""
+        call. The entries carry the feature level ``level`` and the time ``unix_ms``, unless these are 0."""
         queue = self._queue
         self.is_holding = False
         if self._dated and len(queue) > self._dated:
             if self._must_hold_large(replica):
-                self._overtake(replica, log_time_ms, waiters, now_us, level)
+                self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms)
             self._note_arrivals(now_us)
         while queue:
             if self._bytes >= LARGE_BYTES and self._must_hold_large(replica):
                 if not self._dated:
-                    self._overtake(replica, log_time_ms, waiters, now_us, level)
+                    self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms)
                     self._note_arrivals(now_us)
                 self.is_holding = bool(queue)
                 return
@@ -334,7 +340,7 @@ class Proposals:
                 datas.append(data)
                 records.append(record)
                 origins.append(origin)
-            index = replica.propose(encode_entry(log_time_ms, datas, level))
+            index = replica.propose(encode_entry(log_time_ms, datas, level, unix_ms))
             if index is None:  # Too much is uncommitted: the records stay in the queue.
                 if not self._dated:
                     self._note_arrivals(now_us)
@@ -359,7 +365,7 @@ class Proposals:
         return all(origin.connection >= 0 and session_of(record) for _, record, origin in self._queue)
 
     def _overtake(
-        self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int, level: int
+        self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int, level: int, unix_ms: int
     ) -> None:
         """Proposes newly arrived small records ahead of the large records that stay in the queue until more
         of the log is committed. A record never overtakes an earlier record of its own connection or session.
@@ -381,7 +387,9 @@ class Proposals:
                 chosen.append(at)
             if not chosen:
                 return
-            index = replica.propose(encode_entry(log_time_ms, [queue[at][0] for at in chosen], level))
+            index = replica.propose(
+                encode_entry(log_time_ms, [queue[at][0] for at in chosen], level, unix_ms)
+            )
             if index is None:
                 return
             records, origins = [queue[at][1] for at in chosen], [queue[at][2] for at in chosen]

@@ -34,6 +34,9 @@ class Clock(Protocol):
         """The time of the monotonic clock in microseconds. It is the clock that :meth:`monotonic_ms`
         reads."""
 
+    def unix_ms(self) -> int:
+        """The Unix time in milliseconds, only for users' state machines. It may jump in both directions."""
+
 
 class Usage(Protocol):
     """The resource usage of the node's process."""

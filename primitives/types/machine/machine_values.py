@@ -1,0 +1,104 @@
+"""Converts the keys and values that a user's state machine stores or returns, from feature level 14 on.
+
+A result may be a tuple, an enum or a dataclass, since it only leaves the state machine. A stored one would
+come back as another type, and ``row is State.PAID`` would silently be false. So storing it is an error that
+says what to write. These errors are replicated answers: their texts cannot change without a feature level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, MappingView
+from dataclasses import fields, is_dataclass
+from datetime import datetime
+from enum import Enum
+from typing import Any, Final
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.types.machine.machine_steps import step
+from quorate.primitives.wire.codec import as_builtin, encode_key, encode_value, where
+from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
+from quorate.primitives.wire.unreadable import Unreadable
+
+_SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
+
+
+def stored_key(key: object) -> bytes:
+    """Encodes the key of a row or an event."""
+    if type(key) in (str, bytes, int) or isinstance(key, Unreadable):
+        return encode_key(key)
+    remedy = "write str(key)"
+    if isinstance(key, Enum):
+        remedy = "write key.value"
+    elif isinstance(key, (tuple, list)):
+        remedy = 'join its parts, as in f"{row}/{seat}"'
+    raise TypeError(f"the key is of type {type(key).__name__}; keys are str, bytes or int: {remedy}")
+
+
+def stored_value(value: Any) -> bytes:
+    """Encodes a value that the state machine gets back: a row, or the arguments of a timer."""
+    try:
+        return encode_value(value)
+    except TypeError:
+        _plain(value, (), False)
+        raise
+
+
+def sent_value(value: Any) -> bytes:
+    """Encodes a value for clients: a result, or an event."""
+    try:
+        return encode_value(value)
+    except TypeError:
+        pass
+    return encode_value(_plain(value, (), True))
+
+
+def _plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:
+    """Returns a copy of ``value`` that has only types which can be encoded."""
+    if type(value) in _SCALARS or isinstance(value, datetime):
+        return value
+    step()  # A list may contain another one many times.
+    if len(path) == VALUE_DEPTH_MAX:
+        raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
+    if type(value) is list:
+        return [_plain(part, (*path, at), converts) for at, part in enumerate(value)]
+    if type(value) is dict:
+        copy: dict[object, object] = {}
+        for given, part in value.items():
+            key = as_builtin(given) if converts else given
+            if type(key) is not str:
+                text = f"{where(path)} has a key of type {type(key).__name__}; dicts' keys are str"
+                raise TypeError(f"{text}: write str(key), or use a list of pairs")
+            copy[key] = _plain(part, (*path, key), converts)
+        return copy
+    converted = _converted(value) if converts else value
+    if converted is value:
+        text = f"{where(path)} is of type {type(value).__name__}, which cannot be stored"
+        raise TypeError(f"{text}: convert it {_remedy(value)}")
+    return _plain(converted, path, converts)
+
+
+def _converted(value: Any) -> Any:
+    if isinstance(value, Enum):
+        return value.value
+    if is_dataclass(type(value)):
+        return {field.name: getattr(value, field.name) for field in fields(value)}
+    if isinstance(value, Mapping):
+        return dict(value.items())
+    if issubclass(type(value), (tuple, list, MappingView)):
+        return [*value]
+    return as_builtin(value)
+
+
+def _remedy(value: object) -> str:
+    name = type(value).__name__
+    if isinstance(value, Enum):
+        return f"with value.value, and back with {name}(stored)"
+    if is_dataclass(type(value)):
+        return f"with dataclasses.asdict(value), and back with {name}(**stored)"
+    if isinstance(value, (set, frozenset)):
+        return "with sorted(value)"
+    if isinstance(value, Mapping):
+        return "with dict(value)"
+    if isinstance(value, (tuple, MappingView, Iterator)):
+        return "with list(value)"
+    return "to a bool, int, float, str, bytes, list, dict or datetime"
