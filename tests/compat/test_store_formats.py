@@ -21,9 +21,11 @@ from tests.compat import (
     state_of_level_11,
     state_of_level_12,
     state_of_level_13,
+    state_of_level_14,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
+from tests.helpers import devprocess
 from tests.helpers.archives import unpack
 from tests.helpers.waiting import GUARD_S
 
@@ -150,3 +152,13 @@ def test_a_node_of_level_13_keeps_its_settings_imports_lifetimes_and_stopped_mac
     unpack(FIXTURES / "store_level_13_served.tar.xz", tmp_path)
     with state_of_level_13.serving(tmp_path / "data") as (_, url):
         state_of_level_13.check_served(url)
+
+
+def test_a_store_of_level_14_opens_and_its_export_names_the_damaged_tables(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_14.tar.xz", tmp_path)
+    with state_of_level_14.serving(tmp_path / "data") as url:
+        exported = devprocess.quorate("export", url=url)
+        state_of_level_14.check(url)
+    assert exported.returncode == 0
+    (warning,) = [line for line in exported.stderr.splitlines() if "warning" in line]
+    assert "state machine 'damaged'," in warning and ": sums." in warning

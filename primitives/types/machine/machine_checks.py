@@ -290,14 +290,15 @@ class Search:
         tables: frozenset[str] = frozenset()
         if isinstance(root, ast.ClassDef) and self._is_machine(root):
             body = list(self._lineage(root))
+            tables = frozenset(f"self.{name}" for name in _containers(body, frozenset(("StateTable",))))
             constants = {name_of(one) for node in body for one in _targets(node)}
-            for one in (one for node in ast.walk(root) for one in _targets(node)):
+            assignments = (one for one in ast.walk(root) if not _updates_table(one, tables))
+            for one in (one for node in assignments for one in _targets(node)):
                 if isinstance(one, ast.Attribute) and name_of(one.value) == "self" and one.attr in constants:
                     yield one.lineno, f"self.{one.attr} is forgotten after the call: {remedy}"
             lasting |= {
                 f"{owner}.{name}" for owner in ("cls", "self", root.name) for name in _containers(body)
             }
-            tables = frozenset(f"self.{name}" for name in _containers(body, frozenset(("StateTable",))))
         for copy in _lost_copies(root, tables):
             yield copy.lineno, f"{copy.id} is a copy, and the table does not change with it: set the row anew"
         for one in _changes(root, lasting, tables):
@@ -447,6 +448,10 @@ def _changes(node: ast.AST, lasting: frozenset[str], tables: frozenset[str]) -> 
             yield one
     for part in ast.iter_child_nodes(node):
         yield from _changes(part, lasting, tables)
+
+
+def _updates_table(node: ast.AST, tables: frozenset[str]) -> bool:
+    return isinstance(node, ast.AugAssign) and ast.unparse(node.target) in tables
 
 
 def _lost_copies(root: Definition, tables: frozenset[str]) -> Iterator[ast.Name]:

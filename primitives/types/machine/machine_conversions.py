@@ -30,7 +30,9 @@ _COMPARISONS: Final[dict[type[ast.cmpop], Callable[[Any, Any], bool]]] = {
     ast.In: lambda item, items: item in items,
     ast.NotIn: lambda item, items: item not in items,
 }
-_RECORDING: Final = frozenset(("upgraded", "emit", "append", "str", "print", "debug", "info", "warning"))
+_RECORDING: Final = frozenset(
+    ("upgraded", "emit", "append", "update", "dict", "str", "format", "print", "debug", "info", "warning")
+)
 """Calls that take ``former`` without branching on it. Another ``upgraded`` is judged by its own source."""
 _is_upgrading: Final = ContextVar("is_upgrading", default=False)
 
@@ -39,9 +41,10 @@ class _Conversion:
     """A method ``upgraded``, and the version to which it converts. Its source is read when its class is
     defined, since a deployment may replace the file later."""
 
-    def __init__(self, method: Callable[..., Any], version: int) -> None:
+    def __init__(self, method: Callable[..., Any], kind: Any) -> None:
         self.method: Final = method
-        self.version: Final = version
+        self.version: Final[int] = kind.VERSION
+        self._kind: Final = kind
         tree = _parsed(method)
         names = [one.arg for one in ast.walk(tree) if isinstance(one, ast.arg)]
         self._self, self._former = (*names, "", "")[:2]
@@ -66,13 +69,23 @@ class _Conversion:
                 yield node
             case ast.Assign(targets=[ast.Name()], value=ast.Name() | ast.BinOp()):
                 yield node
-            case ast.Call() if ast.unparse(node.func).rpartition(".")[2] not in _RECORDING:
+            case ast.Call() if not self._only_records(node):
                 yield node
             case ast.Raise():
                 pass
             case _:
                 for part in ast.iter_child_nodes(node):
                     yield from self._find_branches(part)
+
+    def _only_records(self, call: ast.Call) -> bool:
+        """Whether a call cannot branch on its arguments, like that of a helper which stores them."""
+        owner, _, name = ast.unparse(call.func).rpartition(".")
+        if owner != self._self or name == "emit":
+            return name in _RECORDING
+        helper = list(ast.walk(_parsed(getattr(self._kind, name, None))))
+        calls = {ast.unparse(one.func).rpartition(".")[2] for one in helper if isinstance(one, ast.Call)}
+        branches = any(isinstance(one, (ast.Compare, ast.Match, ast.For, ast.Pass)) for one in helper)
+        return not branches and calls <= _RECORDING | {"get", "len", "setdefault"}
 
     def singles_out(self, former: int, usual: int) -> bool:
         """Whether the method has a branch for ``former`` that it does not take for ``usual``. True if the
@@ -106,7 +119,7 @@ class _Conversion:
         return 1 < self.version <= former and not self.singles_out(former, self.version - 1)
 
 
-def _parsed(method: Callable[..., Any]) -> ast.AST:
+def _parsed(method: Any) -> ast.AST:
     try:
         source = inspect.getsource(method)
         return ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
@@ -134,7 +147,7 @@ def adopt(kind: Any) -> None:
         return
     if not inspect.isfunction(inspect.getattr_static(kind, "upgraded")):
         return
-    conversion = _Conversion(unwrapped(kind.upgraded), kind.VERSION)
+    conversion = _Conversion(unwrapped(kind.upgraded), kind)
 
     @wraps(conversion.method)
     def upgraded(self: object, *arguments: Any, **named: Any) -> Any:

@@ -1,0 +1,116 @@
+"""Each version of a user's state machine converts the rows once, in order."""
+
+from __future__ import annotations
+
+import sys
+from importlib import import_module
+from itertools import combinations
+from textwrap import indent
+
+import pytest
+
+import quorate
+import quorate.testing
+from quorate.primitives.types.machine.machine_loading import CLASSES
+
+FIRST = """
+import quorate
+
+class V1(quorate.StateMachine):
+    NAME = "Converted"
+    log = quorate.StateTable()
+    rows = quorate.StateTable()
+
+    def note(self, text):
+        self.log[len(self.log)] = text
+
+    def since(self, former):
+        for version in range(former + 1, self.VERSION + 1):
+            self.note(version)
+
+    @quorate.command
+    def noted(self):
+        return self.log.values()
+"""
+PATHS = [(*between, 4) for count in range(3) for between in combinations((2, 3), count)]
+BRANCHES = [f"if former < {version}: self.note({version})" for version in (2, 3, 4)]
+
+
+@pytest.fixture
+def upgrade(tmp_path, monkeypatch):
+    """Takes a state machine along a path of versions, which have these bodies of ``upgraded``."""
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def run(bodies, path, *, derives=True):
+        source = FIRST
+        for version, body in enumerate(bodies, 2):
+            source += f"\nclass V{version}(V{version - 1 if derives else 1}):\n    VERSION = {version}\n"
+            is_method = not body or body.startswith("def ")
+            source += indent(
+                body if is_method else f"def upgraded(self, former):\n{indent(body, ' ')}", "    "
+            )
+        (tmp_path / "converted.py").write_text(source)
+        module = import_module("converted")
+        machine = quorate.testing.machine(module.V1)
+        for version in (1, *path):
+            machine.kind = getattr(module, f"V{version}")
+            noted = machine.call("noted")
+        return noted
+
+    yield run
+    del sys.modules["converted"]
+    for key in [key for key in CLASSES if key[0] == "Converted"]:
+        del CLASSES[key]
+
+
+def each(body):
+    return [body.format(version=version, previous=version - 1) for version in (2, 3, 4)]
+
+
+STYLES = {
+    "plain": each("self.note({version})"),
+    "super": each("super().upgraded(former)\nself.note({version})"),
+    "guarded": BRANCHES,
+    "guarded by equality": each("if former == {previous}: self.note({version})"),
+    "guarded, with super": [f"super().upgraded(former=former)\n{branch}" for branch in BRANCHES],
+    "each has all branches": ["\n".join(BRANCHES[:count]) for count in (1, 2, 3)],
+    "the last has all branches": ["self.note(2)", "self.note(3)", "\n".join(BRANCHES)],
+    "one loop for all": ["self.since(former)", "", ""],
+    "records former": each("self.rows['from'] = former\nself.note({version})"),
+    "records it by a helper": each("self.note(former + 1)"),
+    "fills the limit": each("self.rows.update(dict.fromkeys(range(990)))\nself.note({version})"),
+    "overrides a helper": [
+        "def upgraded(self, former): self.convert()\ndef convert(self): self.note(2)",
+        *each("def convert(self): self.note({version})")[1:],
+    ],
+}
+
+
+@pytest.mark.parametrize("path", PATHS, ids=str)
+@pytest.mark.parametrize("style", STYLES)
+def test_each_conversion_runs_once_in_order(upgrade, style, path):
+    assert upgrade(STYLES[style], path) == [2, 3, 4]
+
+
+@pytest.mark.parametrize("path", PATHS, ids=str)
+@pytest.mark.parametrize("style", ["plain", "super", "guarded", "records former", "records it by a helper"])
+def test_an_inherited_conversion_does_not_run_again(upgrade, style, path):
+    assert upgrade([STYLES[style][0], "", STYLES[style][2]], path) == [2, 4]
+
+
+def test_a_skipped_version_need_not_be_a_base_class(upgrade):
+    assert upgrade(STYLES["plain"], [4], derives=False) == [2, 3, 4]
+
+
+def test_a_failed_conversion_says_how_to_replace_it(upgrade):
+    with pytest.raises(quorate.QuorateError, match=r"KeyError in V2.upgraded, line .*`if former == 1:`"):
+        upgrade(["self.rows[0]", "self.note(3)"], [3])
+
+
+def test_a_branch_for_an_older_version_replaces_the_conversions_in_between(upgrade):
+    assert upgrade(["self.rows[0]", "self.note(3)", "if former == 1: self.note('all')"], [4]) == ["all"]
+
+
+def test_a_conversion_in_parts_replaces_only_the_one_that_was_too_large(upgrade):
+    large = "self.note(3)\nself.rows.update(dict.fromkeys(range(3000)))"
+    assert upgrade(["self.note(2)", large, "self.note(4)\nself.after(1, self.note, 0)"], [4]) == [2, 4]
