@@ -14,7 +14,7 @@ import quorate.*;
 public final class Interpreter {
     public record Asked(
         int id, int on, String method, List<Object> args, long limit, boolean first, String after,
-        String form) {}
+        String form, String kind, boolean session) {}
 
     /** A request under way. It has a thread, and perhaps a future of the client's. */
     record Running(Thread thread, CompletableFuture<Future<?>> future) {}
@@ -149,7 +149,8 @@ public final class Interpreter {
         return Map.of("threads", threads, "pooled", pooled, "streams", streams);
     }
 
-    static Optional<Method> find(Object on, String name) {
+    static Optional<Method> find(Object on, String asked) {
+        String name = asked.equals("wait") ? "await" : asked; // Object has taken that name.
         return Arrays.stream((on instanceof Class<?> type ? type : on.getClass()).getMethods())
             .filter(one -> one.getName().equalsIgnoreCase(name) && !one.toString().contains("TypeReference"))
             .findFirst();
@@ -157,7 +158,8 @@ public final class Interpreter {
 
     static Option[] options(Asked asked) {
         var options = new ArrayList<Option>();
-        if (asked.method.equals("machine")) options.add(Option.kind("Tally"));
+        if (asked.method.equals("machine")) options.add(Option.kind(asked.kind == null ? "Tally" : asked.kind));
+        if (asked.session) options.add(Option.session(true));
         if (asked.after != null) options.add(Option.position(asked.after));
         if (asked.limit > 0) options.add(Option.timeout(Duration.ofNanos(asked.limit)));
         return options.toArray(Option[]::new);

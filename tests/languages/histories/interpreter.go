@@ -20,14 +20,16 @@ import (
 )
 
 type request struct {
-	ID, On int64
-	Method string
-	Args   []json.RawMessage
-	Limit  time.Duration
-	First  bool
-	After  quorate.Position
-	ctx    context.Context
-	cancel context.CancelCauseFunc
+	ID, On  int64
+	Method  string
+	Args    []json.RawMessage
+	Limit   time.Duration
+	First   bool
+	After   quorate.Position
+	Kind    string
+	Session bool
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
 }
 
 // limited has a deadline that can be set anew, so that a stream's limit counts for each wait, as in Java.
@@ -153,6 +155,8 @@ func (r request) run() (any, error) {
 	on, _ := objects.Load(r.On)
 	client, isClient := on.(*quorate.Client)
 	switch {
+	case isClient && r.Kind != "":
+		return r.keep(quorate.MachineOf[string, int64](client, decode[string](r.Args[0]), quorate.WithKind(r.Kind))), nil
 	case isClient && openers[r.Method] != nil:
 		return r.keep(openers[r.Method](client, decode[string](r.Args[0]))), nil
 	case isClient && r.Method == "transact":
@@ -205,6 +209,9 @@ func (r request) call(method reflect.Value) (any, error) {
 	}
 	if r.After != "" {
 		in = append(in, reflect.ValueOf(quorate.After(r.After)))
+	}
+	if r.Session {
+		in = append(in, reflect.ValueOf(quorate.WithSession()))
 	}
 	out := method.Call(in)
 	if len(out) == 0 {
