@@ -1,0 +1,66 @@
+"""At feature level 13, drawn state machines have the answers and rows of release 1.0, with its faults."""
+
+from __future__ import annotations
+
+import pickle
+import subprocess
+import sys
+
+import pytest
+import trio
+
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.levels import Levels
+from quorate.primitives.wire.records import decode_entry, decode_record, encode_entry
+from tests.compat.apply_entries import SLOTS, Replica
+from tests.compat.former import LEVELS, take_former_release
+from tests.helpers.chance import SEED, TIMES
+from tests.helpers.devprocess import ROOT, environment
+from tests.helpers.drawn_machines.applied import compare_in, loaded
+from tests.helpers.drawn_machines.classes import Module
+from tests.helpers.local_group import Group
+
+RELEASE = "16af584d"
+LEVEL = LEVELS[RELEASE]
+APPLY = """
+import runpy, sys
+from quorate.primitives.types.machine.machine_loading import load
+load(sys.argv[1])
+runpy.run_path(sys.argv[2], run_name="__main__")
+"""
+
+
+class RecordingGroup(Group):
+    """Runs at the release's level, and keeps the entries."""
+
+    def __init__(self):
+        super().__init__(slots=SLOTS)
+        self.flush()
+        self.applier = Applier(1, self.rows, self.machines, levels=Levels(LEVEL, LEVEL))
+        self.entries = []
+
+    def apply(self, *records):
+        self.entries.append(encode_entry(self.now_ms, records, LEVEL))
+        return super().apply(*records)
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    return take_former_release(tmp_path_factory.mktemp(RELEASE), RELEASE)
+
+
+@pytest.mark.long("releases")
+@pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 15 * TIMES))
+def test_old_entries_of_a_machine_keep_their_effect(seed, release, tmp_path):
+    module, group, replica = Module(seed), RecordingGroup(), Replica(levels=Levels(LEVEL, LEVEL))
+    with loaded(module, tmp_path):
+        trio.run(compare_in, group, module)  # At this level, it may differ from plain Python.
+        outcomes = [replica.apply(entry) for entry in group.entries]
+    printed = subprocess.check_output(
+        [sys.executable, "-c", APPLY, module.name, ROOT / "tests" / "compat" / "apply_entries.py"],
+        input=pickle.dumps(group.entries),
+        cwd=tmp_path,
+        env=environment(PYTHONPATH=str(release)),
+    )
+    for entry, now, then in zip(group.entries, outcomes, pickle.loads(printed), strict=True):
+        assert now == then, decode_record(decode_entry(entry)[1][0])
