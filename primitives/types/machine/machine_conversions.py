@@ -55,6 +55,9 @@ class _Conversion:
             if isinstance(one, ast.Attribute) and ast.unparse(one.value) == self._self
         }
         """The tables and methods that it uses."""
+        self.called: Final = (
+            _conversion(super(kind, kind)) if "super().upgraded" in ast.unparse(tree) else None
+        )
 
     def _names_version(self, node: ast.AST) -> bool:
         names = (self._former, f"{self._self}.VERSION")
@@ -165,8 +168,10 @@ def next_version(former: int, classes: Mapping[int, type]) -> int:
     following, *later = sorted(version for version in classes if version > former)
     for version in reversed(later):
         conversion = _conversion(classes[version])
-        if conversion is not None and conversion.singles_out(former, following):
-            return version
+        while conversion is not None:
+            if conversion.singles_out(former, following):
+                return version
+            conversion = conversion.called
     return following
 
 

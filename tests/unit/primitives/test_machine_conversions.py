@@ -98,6 +98,11 @@ def test_an_inherited_conversion_does_not_run_again(upgrade, style, path):
     assert upgrade([STYLES[style][0], "", STYLES[style][2]], path) == [2, 4]
 
 
+@pytest.mark.parametrize("last", ["", "super().upgraded(former)"])
+def test_a_method_that_branches_runs_with_the_newest_class(upgrade, last):
+    assert upgrade(["if former < 2: self.note(self.VERSION)", last], [3]) == [3]
+
+
 def test_a_skipped_version_need_not_be_a_base_class(upgrade):
     assert upgrade(STYLES["plain"], [4], derives=False) == [2, 3, 4]
 
