@@ -3,131 +3,64 @@
 An upgrade takes a state machine through each version in turn. A later class inherits a conversion, or calls
 it through ``super()``, so each conversion is wrapped, and does nothing for rows that it has converted.
 
-A method that branches on its argument ``former`` may serve several versions. So one question decides both
-exceptions to that rule: does the method's source treat two values of ``former`` differently? If it has a
-branch for an older version, it replaces the conversions in between. If it has one for a later version, it
-runs again. The answers decide what log entries do, so they cannot change without a feature level.
+A method that branches on its argument ``former`` may serve several versions; ``machine_branches.py`` finds
+out which. If it has code for an older version, it replaces the conversions in between. If it has code for a
+later version, it runs again. These rules decide what log entries do, so they cannot change without a feature
+level.
 """
 
 from __future__ import annotations
 
 import ast
 import inspect
-import operator
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
-from functools import wraps
+from functools import cached_property, wraps
+from pathlib import Path
 from typing import Any, Final
 
+from quorate.primitives.types.machine.machine_branches import definition, reached
+
 _CONVERSION: Final = "quorate_conversion"
-_COMPARISONS: Final[dict[type[ast.cmpop], Callable[[Any, Any], bool]]] = {
-    ast.Eq: operator.eq,
-    ast.NotEq: operator.ne,
-    ast.Lt: operator.lt,
-    ast.LtE: operator.le,
-    ast.Gt: operator.gt,
-    ast.GtE: operator.ge,
-    ast.In: lambda item, items: item in items,
-    ast.NotIn: lambda item, items: item not in items,
-}
-_RECORDING: Final = frozenset(
-    ("upgraded", "emit", "append", "update", "dict", "str", "format", "print", "debug", "info", "warning")
-)
-"""Calls that take ``former`` without branching on it. Another ``upgraded`` is judged by its own source."""
 _is_upgrading: Final = ContextVar("is_upgrading", default=False)
 
 
 class _Conversion:
-    """A method ``upgraded``, and the version to which it converts. Its source is read when its class is
-    defined, since a deployment may replace the file later."""
+    """A method ``upgraded``, and the class to whose version it converts."""
 
     def __init__(self, method: Callable[..., Any], kind: Any) -> None:
         self.method: Final = method
-        self.version: Final[int] = kind.VERSION
         self._kind: Final = kind
-        tree = _parsed(method)
-        names = [one.arg for one in ast.walk(tree) if isinstance(one, ast.arg)]
-        self._self, self._former = (*names, "", "")[:2]
-        self._branches: Final = list(self._find_branches(tree))
-        self.attributes: Final = {
-            one.attr
-            for one in ast.walk(tree)
-            if isinstance(one, ast.Attribute) and ast.unparse(one.value) == self._self
-        }
+        classes = (one for one in kind.__mro__ if one.__module__ != "quorate")
+        methods = (one for base in classes for one in vars(base).values() if inspect.isfunction(one))
+        paths = {inspect.getfile(inspect.unwrap(one)) for one in methods}
+        self._sources: Final = {path: Path(path).read_bytes() for path in paths if Path(path).is_file()}
+        """Read when the class is defined, since a deployment may replace the files before an upgrade."""
+
+    @cached_property
+    def attributes(self) -> set[str]:
         """The tables and methods that it uses."""
-        self.called: Final = (
-            _conversion(super(kind, kind)) if "super().upgraded" in ast.unparse(tree) else None
-        )
-
-    def _names_version(self, node: ast.AST) -> bool:
-        names = (self._former, f"{self._self}.VERSION")
-        return any(isinstance(one, ast.expr) and ast.unparse(one) in names for one in ast.walk(node))
-
-    def _find_branches(self, node: ast.AST) -> Iterator[ast.AST]:
-        """Yields the code that depends on the version, other than by storing or reporting its number."""
-        if not self._names_version(node):
-            return
-        match node:
-            case ast.Compare() | ast.Match() | ast.Subscript(ctx=ast.Load()):
-                yield node
-            case ast.Assign(targets=[ast.Name()], value=ast.Name() | ast.BinOp()):
-                yield node
-            case ast.Call() if not self._only_records(node):
-                yield node
-            case ast.Raise():
-                pass
-            case _:
-                for part in ast.iter_child_nodes(node):
-                    yield from self._find_branches(part)
-
-    def _only_records(self, call: ast.Call) -> bool:
-        """Whether a call cannot branch on its arguments, like that of a helper which stores them."""
-        owner, _, name = ast.unparse(call.func).rpartition(".")
-        if owner != self._self or name == "emit":
-            return name in _RECORDING
-        helper = list(ast.walk(_parsed(getattr(self._kind, name, None))))
-        calls = {ast.unparse(one.func).rpartition(".")[2] for one in helper if isinstance(one, ast.Call)}
-        branches = any(isinstance(one, (ast.Compare, ast.Match, ast.For, ast.Pass)) for one in helper)
-        return not branches and calls <= _RECORDING | {"get", "len", "setdefault"}
-
-    def singles_out(self, former: int, usual: int) -> bool:
-        """Whether the method has a branch for ``former`` that it does not take for ``usual``. True if the
-        source does not show it, as when ``former`` goes to another function."""
-        try:
-            return any(self._differs(branch, former, usual) for branch in self._branches)
-        except (ValueError, TypeError, KeyError):
-            return True
-
-    def _differs(self, branch: ast.AST, former: int, usual: int) -> bool:
-        if not isinstance(branch, ast.Compare):
-            return True
-        first, second = self._holds(branch, former), self._holds(branch, usual)
-        if isinstance(branch.ops[0], (ast.Eq, ast.NotEq)):  # `former == 2` is no branch for version 1.
-            return first != second and first == isinstance(branch.ops[0], ast.Eq)
-        return first != second
-
-    def _holds(self, comparison: ast.Compare, former: int) -> bool:
-        parts = (comparison.left, *comparison.comparators)
-        values = [former if ast.unparse(one) == self._former else ast.literal_eval(one) for one in parts]
-        return all(_COMPARISONS[type(op)](*values[at : at + 2]) for at, op in enumerate(comparison.ops))
+        nodes = ast.walk(definition(self.method, self._sources) or ast.Pass())
+        return {
+            one.attr for one in nodes if isinstance(one, ast.Attribute) and ast.unparse(one.value) == "self"
+        }
 
     def only_calls(self, kind: type) -> bool:
         """Whether the method does nothing with the state machine but call methods that ``kind`` overrides."""
         used = self.attributes - {"after"}
         return bool(used) and all(callable(vars(kind).get(name)) for name in used)
 
-    def is_done(self, former: int) -> bool:
-        """Whether the rows of the version ``former`` have had this conversion. The first version has none of
-        its own, so its method is meant for all later ones."""
-        return 1 < self.version <= former and not self.singles_out(former, self.version - 1)
+    def reached(self, kind: type, former: int) -> set[object]:
+        """The statements that the method may run in the class ``kind``."""
+        return reached(self.method, kind, former, self._sources)
 
-
-def _parsed(method: Any) -> ast.AST:
-    try:
-        source = inspect.getsource(method)
-        return ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
-    except (OSError, TypeError, SyntaxError):  # As at Python's prompt. Nodes load only modules with source.
-        return ast.Pass()
+    def is_done(self, kind: type, former: int) -> bool:
+        """Whether the rows of the version ``former`` have had all that the method would do to them. The first
+        version has no conversion of its own, so its method is meant for all later ones."""
+        version: int = self._kind.VERSION
+        if not 1 < version <= former:
+            return False
+        return self.reached(kind, former) <= self.reached(self._kind, version - 1)
 
 
 def _conversion(kind: Any) -> _Conversion | None:
@@ -154,7 +87,7 @@ def adopt(kind: Any) -> None:
 
     @wraps(conversion.method)
     def upgraded(self: object, *arguments: Any, **named: Any) -> Any:
-        if _is_upgrading.get() and conversion.is_done((*arguments, *named.values(), 0)[0]):
+        if _is_upgrading.get() and conversion.is_done(type(self), (*arguments, *named.values(), 0)[0]):
             return None
         return conversion.method(self, *arguments, **named)
 
@@ -167,19 +100,22 @@ def next_version(former: int, classes: Mapping[int, type]) -> int:
     versions up to the wanted one."""
     following, *later = sorted(version for version in classes if version > former)
     for version in reversed(later):
-        conversion = _conversion(classes[version])
-        while conversion is not None:
-            if conversion.singles_out(former, following):
-                return version
-            conversion = conversion.called
+        kind = classes[version]
+        conversion = _conversion(kind)
+        if conversion is not None and conversion.reached(kind, former) - conversion.reached(kind, following):
+            return version
     return following
 
 
 def is_redone_in_parts(version: int, classes: Mapping[int, type]) -> bool:
-    """Whether the next version converts with timers, although this one does not. The error about too many
-    rows advises just that, so such a version replaces a conversion that has failed with this error."""
-    pair = [_conversion(classes[one]) for one in sorted(classes) if one >= version][:2]
-    return [one is not None and "after" in one.attributes for one in pair] == [False, True]
+    """Whether the next version overrides the helper of this version's conversion, and calls it by a timer.
+    The error about too many rows advises that, so it replaces a conversion that has failed with this
+    error."""
+    following = classes[min((one for one in classes if one > version), default=version)]
+    failed, redone = _conversion(classes[version]), _conversion(following)
+    if failed is None or redone is None or "after" in failed.attributes:
+        return False
+    return failed.only_calls(following) and redone.attributes == failed.attributes | {"after"}
 
 
 def convert(machine: Any, former: int) -> None:

@@ -24,6 +24,15 @@ class V1(quorate.StateMachine):
     def note(self, text):
         self.log[len(self.log)] = text
 
+    def audit(self, number):
+        if len(self.rows) < 100:
+            self.rows[len(self.rows)] = f"from {number}"
+
+    def branch(self, old):
+        if old < 2 <= self.VERSION: self.note(2)
+        if old < 3 <= self.VERSION: self.note(3)
+        if old < 4 <= self.VERSION: self.note(4)
+
     def since(self, former):
         for version in range(former + 1, self.VERSION + 1):
             self.note(version)
@@ -76,6 +85,14 @@ STYLES = {
     "each has all branches": ["\n".join(BRANCHES[:count]) for count in (1, 2, 3)],
     "the last has all branches": ["self.note(2)", "self.note(3)", "\n".join(BRANCHES)],
     "one loop for all": ["self.since(former)", "", ""],
+    "guarded by its version": each("if former < self.VERSION: self.note({version})"),
+    "guarded by a class": each(
+        "if former == V{previous}.VERSION and self.log is not None: self.note({version})"
+    ),
+    "guarded from below": each("if former < {previous}: return\nself.note({version})"),
+    "matches": each("match former:\n case {previous}: self.note({version})\n case _: pass"),
+    "audited": each("self.audit(former)\nself.note({version})"),
+    "a helper has all branches": ["self.branch(former)", "", ""],
     "records former": each("self.rows['from'] = former\nself.note({version})"),
     "records it by a helper": each("self.note(former + 1)"),
     "fills the limit": each("self.rows.update(dict.fromkeys(range(990)))\nself.note({version})"),
@@ -93,7 +110,19 @@ def test_each_conversion_runs_once_in_order(upgrade, style, path):
 
 
 @pytest.mark.parametrize("path", PATHS, ids=str)
-@pytest.mark.parametrize("style", ["plain", "super", "guarded", "records former", "records it by a helper"])
+@pytest.mark.parametrize(
+    "style",
+    [
+        "plain",
+        "super",
+        "guarded",
+        "guarded by its version",
+        "matches",
+        "audited",
+        "records former",
+        "records it by a helper",
+    ],
+)
 def test_an_inherited_conversion_does_not_run_again(upgrade, style, path):
     assert upgrade([STYLES[style][0], "", STYLES[style][2]], path) == [2, 4]
 
@@ -117,5 +146,11 @@ def test_a_branch_for_an_older_version_replaces_the_conversions_in_between(upgra
 
 
 def test_a_conversion_in_parts_replaces_only_the_one_that_was_too_large(upgrade):
-    large = "self.note(3)\nself.rows.update(dict.fromkeys(range(3000)))"
-    assert upgrade(["self.note(2)", large, "self.note(4)\nself.after(1, self.note, 0)"], [4]) == [2, 4]
+    large = "def upgraded(self, former): self.fill()\ndef fill(self): self.since(-3000)"
+    in_parts = "def upgraded(self, former): self.after(1, self.fill)\ndef fill(self): pass"
+    assert upgrade(["self.note(2)", large, in_parts], [4]) == [2]
+
+
+def test_an_unrelated_timer_replaces_no_conversion(upgrade):
+    with pytest.raises(quorate.QuorateError, match="more than 1000 rows"):
+        upgrade(["self.since(-3000)", "self.after(1, self.note, 0)"], [3])

@@ -1,0 +1,174 @@
+"""Finds the code that a method ``upgraded`` runs for one value of ``former``, without running it.
+
+It follows the source, decides each condition on the version, and enters the helpers that get the version. It
+takes both ways of any other condition. Where the version selects code in a way that it cannot follow, as in a
+loop or a dict of functions, each version counts as having code of its own.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any, Final
+
+_UNKNOWN: Final = object()
+_DEPTH_MAX: Final = 8
+Sources = Mapping[str, bytes]
+"""The contents of source files, by path."""
+
+
+@lru_cache(16)
+def _definitions(source: bytes) -> dict[int, ast.FunctionDef]:
+    functions = (one for one in ast.walk(ast.parse(source)) if isinstance(one, ast.FunctionDef))
+    return {(one.decorator_list[0] if one.decorator_list else one).lineno: one for one in functions}
+
+
+def definition(function: Any, sources: Sources) -> ast.FunctionDef | None:
+    """Returns the syntax tree of a function, if it is in these files."""
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    return None if code is None else _definitions(sources.get(code.co_filename, b"")).get(code.co_firstlineno)
+
+
+def reached(method: Any, kind: type, former: int, sources: Sources) -> set[object]:
+    """Identifies the statements that ``method`` may run in the class ``kind``, for this ``former``."""
+    found: set[object] = set()
+    _Walk(kind, sources, found, 0).enter(method, [kind, former], {})
+    return found
+
+
+class _Walk:
+    """Follows one call of a function."""
+
+    def __init__(self, kind: type, sources: Sources, found: set[object], depth: int) -> None:
+        self._kind: Final = kind
+        self._sources: Final = sources
+        self._found: Final = found
+        self._depth: Final = depth
+        self._names: dict[str, Any] = {}
+        """The known values. The class stands for ``self``."""
+        self._versions: dict[str, int] = {}
+        """The variables that derive from ``former``."""
+        self._place = ""
+
+    def enter(self, function: Any, arguments: list[Any], named: dict[str, Any]) -> bool:
+        """Follows a function. Returns False if it has no source."""
+        tree = definition(function, self._sources)
+        if tree is None or self._depth > _DEPTH_MAX:
+            return False
+        function = inspect.unwrap(function)
+        parameters = [one.arg for one in (*tree.args.posonlyargs, *tree.args.args)]
+        given = dict(zip(parameters, arguments, strict=False)) | named
+        self._versions = {name: value for name, value in given.items() if type(value) is int}
+        self._names = {**function.__globals__, **inspect.getclosurevars(function).nonlocals}
+        self._names |= {name: value for name, value in given.items() if value is self._kind}
+        self._place = function.__qualname__
+        self._follow(tree.body)
+        return True
+
+    def _depends(self, node: ast.AST) -> bool:
+        return any(
+            getattr(one, "id", "") in self._versions or getattr(one, "attr", "") == "VERSION"
+            for one in ast.walk(node)
+        )
+
+    def _value(self, node: ast.expr) -> Any:
+        if any(isinstance(one, ast.Call) for one in ast.walk(node)):
+            return _UNKNOWN
+        try:
+            return eval(ast.unparse(node), {**self._names, **self._versions, "__builtins__": {}})
+        except (NameError, AttributeError, TypeError, LookupError, ArithmeticError, SyntaxError):
+            return _UNKNOWN  # It needs a row or a variable.
+
+    def _mark(self, node: ast.stmt | ast.expr, variant: object = None) -> None:
+        self._found.add((self._place, node.lineno, node.col_offset, variant))
+
+    def _mark_each_version(self, node: ast.expr) -> None:
+        if self._depends(node):
+            self._mark(node, tuple(self._versions.values()))
+
+    def _decide(self, test: ast.expr) -> bool | None:
+        """The result of a condition, or None if the version does not decide it."""
+        if isinstance(test, ast.BoolOp):
+            results, decisive = {self._decide(one) for one in test.values}, isinstance(test.op, ast.Or)
+            return decisive if decisive in results else None if None in results else not decisive
+        value = self._value(test) if self._depends(test) else _UNKNOWN
+        if value is _UNKNOWN:
+            self._mark_each_version(test)
+            return None
+        return bool(value)
+
+    def _follow(self, body: list[ast.stmt]) -> bool:
+        """Returns whether the function may go on after these statements."""
+        return all(self._step(node) for node in body)
+
+    def _step(self, node: ast.stmt) -> bool:
+        match node:
+            case ast.If():
+                result = self._decide(node.test)
+                after_body = result is not False and self._follow(node.body)
+                return (result is not True and self._follow(node.orelse)) or after_body
+            case ast.Match() if self._depends(node.subject):
+                return self._follow(_as_conditions(node))
+            case ast.Raise() | ast.Return(value=None | ast.Constant()):
+                return False
+            case ast.Pass() | ast.Assert():
+                return True
+            case ast.For(iter=loop) | ast.While(test=loop):
+                self._mark_each_version(loop)
+            case ast.Assign(targets=[ast.Name(id=name)]) if self._depends(node.value):
+                if type(value := self._value(node.value)) is int:
+                    self._versions[name] = value
+        self._mark(node)
+        self._look_into(node)
+        return not isinstance(node, ast.Return)
+
+    def _look_into(self, node: ast.AST) -> None:
+        for part in ast.iter_child_nodes(node):
+            if isinstance(part, ast.stmt):
+                self._step(part)
+            elif self._depends(part):
+                self._use(part)
+                self._look_into(part)
+
+    def _use(self, node: ast.AST) -> None:
+        """Marks what an expression selects by the version."""
+        match node:
+            case ast.Compare():
+                self._mark(node, self._decide(node))
+            case ast.Call(func=ast.Name(id="getattr")):
+                self._mark_each_version(node)
+            case ast.Subscript(value=choices) | ast.Call(func=ast.Attribute(value=choices, attr="get")):
+                is_literal = isinstance(choices, (ast.Dict, ast.List, ast.Tuple))
+                if is_literal or isinstance(self._value(choices), (dict, list, tuple)):
+                    self._mark_each_version(node)
+            case ast.Call():
+                self._call(node)
+
+    def _call(self, node: ast.Call) -> None:
+        def passed(one: ast.expr) -> Any:
+            value = self._value(one)
+            return value if value is self._kind or self._depends(one) else _UNKNOWN
+
+        function, arguments = self._value(node.func), [passed(one) for one in node.args]
+        gets_machine = any(one is self._kind for one in arguments)
+        if isinstance(node.func, ast.Attribute) and not gets_machine:
+            if ast.unparse(node.func.value).startswith("super("):
+                function = getattr(super(self._names["__class__"], self._kind), node.func.attr, _UNKNOWN)
+            arguments.insert(0, self._kind)
+        named = {one.arg or "": passed(one.value) for one in node.keywords}
+        inner = _Walk(self._kind, self._sources, self._found, self._depth + 1)
+        if not inner.enter(function, arguments, named) and gets_machine:
+            self._mark_each_version(node)
+
+
+def _as_conditions(node: ast.Match) -> list[ast.stmt]:
+    """Rewrites a ``match`` on a number as ``if`` and ``elif``."""
+    rest: list[ast.stmt] = []
+    for case in reversed(node.cases):
+        values = [one.value for one in ast.walk(case.pattern) if isinstance(one, ast.MatchValue)]
+        test = ast.Compare(node.subject, [ast.In()], [ast.List(values or [node.subject], ast.Load())])
+        guarded = ast.BoolOp(ast.And(), [ast.copy_location(test, case.pattern), *filter(None, [case.guard])])
+        rest = [ast.If(guarded, case.body, rest)]
+    return rest
