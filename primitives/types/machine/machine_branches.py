@@ -11,12 +11,21 @@ import ast
 import inspect
 from collections.abc import Mapping
 from functools import lru_cache
+from pathlib import Path
 from typing import Any, Final
 
 _UNKNOWN: Final = object()
 _DEPTH_MAX: Final = 8
 Sources = Mapping[str, bytes]
 """The contents of source files, by path."""
+
+
+def sources_of(kind: type) -> Sources:
+    """Reads the files with the methods of a user's class."""
+    classes = (one for one in kind.__mro__ if one.__module__ != "quorate")
+    methods = (inspect.unwrap(one) for base in classes for one in vars(base).values() if callable(one))
+    paths = {inspect.getfile(one) for one in methods if inspect.isfunction(one)}
+    return {path: Path(path).read_bytes() for path in paths if Path(path).is_file()}
 
 
 @lru_cache(16)

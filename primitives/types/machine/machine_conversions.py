@@ -16,10 +16,9 @@ import inspect
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from functools import cached_property, wraps
-from pathlib import Path
 from typing import Any, Final
 
-from quorate.primitives.types.machine.machine_branches import definition, reached
+from quorate.primitives.types.machine.machine_branches import definition, reached, sources_of
 
 _CONVERSION: Final = "quorate_conversion"
 _is_upgrading: Final = ContextVar("is_upgrading", default=False)
@@ -31,10 +30,7 @@ class _Conversion:
     def __init__(self, method: Callable[..., Any], kind: Any) -> None:
         self.method: Final = method
         self._kind: Final = kind
-        classes = (one for one in kind.__mro__ if one.__module__ != "quorate")
-        methods = (one for base in classes for one in vars(base).values() if inspect.isfunction(one))
-        paths = {inspect.getfile(inspect.unwrap(one)) for one in methods}
-        self._sources: Final = {path: Path(path).read_bytes() for path in paths if Path(path).is_file()}
+        self._sources: Final = sources_of(kind)
         """Read when the class is defined, since a deployment may replace the files before an upgrade."""
 
     @cached_property

@@ -10,6 +10,9 @@ import pytest
 import quorate
 import quorate.testing
 from quorate.primitives.types.machine.machine_loading import CLASSES
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import Command
+from quorate.shards.replica.group.admission import PartitionTable, check_new_version
 from tests.unit.primitives.test_own_machine import module as module
 
 HEAD = """import collections, dataclasses, enum
@@ -99,6 +102,21 @@ def test_an_error_says_what_to_write_and_its_cause_has_the_line(machine, line, a
 def test_loading_warns_of_code_that_does_not_do_what_it_looks_like(module, methods, warning):
     with pytest.warns(UserWarning, match=warning) if warning else nullcontext():
         assert module("doubtful", methods) == ["Doubtful"]
+
+
+@pytest.mark.parametrize("feature", ["self.unix_ms", "len(self.rows)", "self.rows.setdefault(1)"])
+@pytest.mark.parametrize(
+    "caller", ["start(self): self.after(1, self.use)", "session_ended(self, s): self.use()"]
+)
+def test_a_version_whose_timers_would_fail_waits_for_the_feature_level(module, feature, caller):
+    module("early", f"def {caller}\ndef use(self): return {feature}")
+    call = Command(*[0] * 11, ["Early", 1, "start"], b"")
+    table = PartitionTable(lambda primitive: 0)
+    check_new_version(call, 0, table)
+    table.level = 13
+    check_new_version(call, 1, table)
+    with pytest.raises(Refused, match=r"in Early\.use .* 14"):
+        check_new_version(call, 0, table)
 
 
 def test_a_test_chooses_the_unix_time_and_advances_it(machine):

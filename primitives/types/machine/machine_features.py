@@ -1,0 +1,43 @@
+"""Finds the features of level 14 in the timers and hooks of a user's state machine.
+
+Below that level they fail. A command's caller sees the error, but a failed timer is lost for good. So a
+leader does not let a state machine begin to run such a class before the level is raised.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+
+from quorate.primitives.types.machine.machine_base import StateMachine, StateTable
+from quorate.primitives.types.machine.machine_branches import definition, sources_of
+from quorate.primitives.types.machine.machine_tables import DictRows, Rows
+
+
+def new_feature(kind: type[StateMachine]) -> str:
+    """Names such a feature and its method, such as ``self.unix_ms in Seats.free``; empty if there is none."""
+    sources = sources_of(kind)
+    methods: dict[str, list[ast.AST]] = {}
+    for base in kind.__mro__:
+        for name, one in vars(base).items():
+            if inspect.isfunction(one):
+                methods.setdefault(name, []).extend(ast.walk(definition(one, sources) or ast.Pass()))
+    features = set() if "unix_ms" in methods else {"self.unix_ms"}
+    for table, _ in inspect.getmembers_static(kind, lambda one: isinstance(one, StateTable)):
+        features |= {f"self.{table}.{name}" for name in set(dir(DictRows)) - set(dir(Rows))}
+        features |= {f"{function}(self.{table})" for function in ("len", "reversed")}
+    unattended = ["session_ended"]
+    for node in (node for nodes in methods.values() for node in nodes):
+        match node:
+            case ast.Call(func=ast.Attribute(attr="after"), args=[_, ast.Attribute(attr=name), *_]):
+                unattended.append(name)
+            case ast.Attribute(attr="unix_ms", ctx=ast.Store()):
+                features.discard("self.unix_ms")
+    while unattended:
+        name = unattended.pop()
+        for node in methods.pop(name, []):
+            if isinstance(node, (ast.Attribute, ast.Call)) and ast.unparse(node) in features:
+                return f"{ast.unparse(node)} in {kind.__name__}.{name}"
+            if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "self":
+                unattended.append(node.attr)
+    return ""
