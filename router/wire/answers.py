@@ -82,6 +82,8 @@ class Cluster(DatabaseKey, Timeouts):
     emptied_groups: list[int]
     spare_after_s: NotRequired[float]
     leader_zone: NotRequired[str | None]
+    machine_modules: NotRequired[list[str]]
+    """The values of the answering node's ``--machine``, if it has any."""
 
 
 class BalancePlan(TypedDict):

@@ -92,6 +92,8 @@ def test_it_runs_in_a_cluster_and_is_upgraded_while_it_serves(tmp_path: Path) ->
         for command, printed in COMMANDS:
             assert run(tmp_path, "-m", "quorate", *shlex.split(command), url=cluster.url()) == f"{printed}\n"
 
+        assert "--machine seats" in run(tmp_path, "-m", "quorate", "member", "add", url=cluster.url())
+
         module.write_text(both_versions())
         for name in NAMES:
             restart(cluster, name, tmp_path)

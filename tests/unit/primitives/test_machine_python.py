@@ -119,6 +119,14 @@ def test_a_version_whose_timers_would_fail_waits_for_the_feature_level(module, f
         check_new_version(call, 0, table)
 
 
+@pytest.mark.parametrize("seconds", [0, -2.5])
+def test_an_overdue_timer_fires_at_once(machine, seconds):
+    tested = machine(f"self.after({seconds}, self.emit, 'due')")
+    tested.call("run")
+    tested.advance(0.001)
+    assert tested.events == [("due", None)]
+
+
 def test_a_test_chooses_the_unix_time_and_advances_it(machine):
     tested = machine("return self.now_ms, self.unix_ms", unix_ms=1_700_000_000_000)
     tested.advance(2)
