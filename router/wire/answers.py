@@ -83,7 +83,7 @@ class Cluster(DatabaseKey, Timeouts):
     spare_after_s: NotRequired[float]
     leader_zone: NotRequired[str | None]
     machine_modules: NotRequired[list[str]]
-    """The values of the answering node's ``--machine``, if it has any."""
+    """The values of the answering node's ``--machine``."""
 
 
 class BalancePlan(TypedDict):

@@ -141,6 +141,7 @@ class Serving:
             quota_use=self.quota_use,
             database=process.database,
             refresh_database=process.refresh_database,
+            machine_modules=context.settings.machine_modules,
             forecast=jobs.balancer.forecast,
             wall_s=process.wall_s,
         )

@@ -309,12 +309,12 @@ class Proposals:
         self.is_holding = False
         if self._dated and len(queue) > self._dated:
             if self._must_hold_large(replica):
-                self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms)
+                self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
             self._note_arrivals(now_us)
         while queue:
             if self._bytes >= LARGE_BYTES and self._must_hold_large(replica):
                 if not self._dated:
-                    self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms)
+                    self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
                     self._note_arrivals(now_us)
                 self.is_holding = bool(queue)
                 return
