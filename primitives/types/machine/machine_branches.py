@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import sys
 from collections.abc import Mapping
 from functools import lru_cache
 from pathlib import Path
@@ -16,15 +17,23 @@ from typing import Any, Final
 
 _UNKNOWN: Final = object()
 _DEPTH_MAX: Final = 8
+_LIBRARIES: Final = sys.stdlib_module_names | {"quorate"}
+"""Their sources may differ between replicas."""
 Sources = Mapping[str, bytes]
 """The contents of source files, by path."""
 
 
 def sources_of(kind: type) -> Sources:
-    """Reads the files with the methods of a user's class."""
+    """Reads the files with the methods of a user's class, and with the functions and modules that they
+    name."""
     classes = (one for one in kind.__mro__ if one.__module__ != "quorate")
-    methods = (inspect.unwrap(one) for base in classes for one in vars(base).values() if callable(one))
-    paths = {inspect.getfile(one) for one in methods if inspect.isfunction(one)}
+    members = (inspect.unwrap(one) for base in classes for one in vars(base).values() if callable(one))
+    methods = [one for one in members if inspect.isfunction(one)]
+    paths = set(map(inspect.getfile, methods))
+    for named in (one.__globals__.get(name) for one in methods for name in one.__code__.co_names):
+        module = inspect.getmodule(named) if inspect.isfunction(named) else named
+        if inspect.ismodule(module) and module.__name__.partition(".")[0] not in _LIBRARIES:
+            paths.add(getattr(module, "__file__", None) or "")
     return {path: Path(path).read_bytes() for path in paths if Path(path).is_file()}
 
 
@@ -61,11 +70,11 @@ class _Walk:
         """The variables that derive from ``former``."""
         self._place = ""
 
-    def enter(self, function: Any, arguments: list[Any], named: dict[str, Any]) -> bool:
-        """Follows a function. Returns False if it has no source."""
+    def enter(self, function: Any, arguments: list[Any], named: dict[str, Any]) -> None:
+        """Follows a function, if it has a source."""
         tree = definition(function, self._sources)
         if tree is None or self._depth > _DEPTH_MAX:
-            return False
+            return
         function = inspect.unwrap(function)
         parameters = [one.arg for one in (*tree.args.posonlyargs, *tree.args.args)]
         given = dict(zip(parameters, arguments, strict=False)) | named
@@ -74,7 +83,6 @@ class _Walk:
         self._names |= {name: value for name, value in given.items() if value is self._kind}
         self._place = function.__qualname__
         self._follow(tree.body)
-        return True
 
     def _depends(self, node: ast.AST) -> bool:
         return any(
@@ -106,6 +114,8 @@ class _Walk:
         if value is _UNKNOWN:
             self._mark_each_version(test)
             return None
+        if value and isinstance(test, ast.Compare) and isinstance(test.ops[0], (ast.Eq, ast.In)):
+            self._mark(test)  # A branch that names a version counts even if it is empty.
         return bool(value)
 
     def _follow(self, body: list[ast.stmt]) -> bool:
@@ -149,11 +159,20 @@ class _Walk:
             case ast.Call(func=ast.Name(id="getattr")):
                 self._mark_each_version(node)
             case ast.Subscript(value=choices) | ast.Call(func=ast.Attribute(value=choices, attr="get")):
-                is_literal = isinstance(choices, (ast.Dict, ast.List, ast.Tuple))
-                if is_literal or isinstance(self._value(choices), (dict, list, tuple)):
+                index = node.slice if isinstance(node, ast.Subscript) else (*node.args, node)[0]
+                if self._has_choice(choices, self._value(index)):
                     self._mark_each_version(node)
             case ast.Call():
                 self._call(node)
+
+    def _has_choice(self, node: ast.expr, index: Any) -> bool:
+        """Whether an expression is a constant dict or list that may have this index."""
+        if isinstance(node, ast.Dict):
+            return index in (_UNKNOWN, *(self._value(key) for key in node.keys if key))
+        choices = node.elts if isinstance(node, (ast.List, ast.Tuple)) else self._value(node)
+        if isinstance(choices, (list, tuple)):
+            choices = range(len(choices))
+        return isinstance(choices, (dict, range)) and index in (_UNKNOWN, *choices)
 
     def _call(self, node: ast.Call) -> None:
         def passed(one: ast.expr) -> Any:
@@ -161,15 +180,14 @@ class _Walk:
             return value if value is self._kind or self._depends(one) else _UNKNOWN
 
         function, arguments = self._value(node.func), [passed(one) for one in node.args]
-        gets_machine = any(one is self._kind for one in arguments)
-        if isinstance(node.func, ast.Attribute) and not gets_machine:
-            if ast.unparse(node.func.value).startswith("super("):
+        if isinstance(node.func, ast.Attribute) and not any(one is self._kind for one in arguments):
+            is_super = ast.unparse(node.func.value).startswith("super(")
+            if is_super:
                 function = getattr(super(self._names["__class__"], self._kind), node.func.attr, _UNKNOWN)
-            arguments.insert(0, self._kind)
+            if is_super or self._value(node.func.value) is self._kind:
+                arguments.insert(0, self._kind)
         named = {one.arg or "": passed(one.value) for one in node.keywords}
-        inner = _Walk(self._kind, self._sources, self._found, self._depth + 1)
-        if not inner.enter(function, arguments, named) and gets_machine:
-            self._mark_each_version(node)
+        _Walk(self._kind, self._sources, self._found, self._depth + 1).enter(function, arguments, named)
 
 
 def _as_conditions(node: ast.Match) -> list[ast.stmt]:
@@ -177,7 +195,9 @@ def _as_conditions(node: ast.Match) -> list[ast.stmt]:
     rest: list[ast.stmt] = []
     for case in reversed(node.cases):
         values = [one.value for one in ast.walk(case.pattern) if isinstance(one, ast.MatchValue)]
-        test = ast.Compare(node.subject, [ast.In()], [ast.List(values or [node.subject], ast.Load())])
+        test = ast.Compare(
+            node.subject, [ast.In() if values else ast.NotIn()], [ast.List(values, ast.Load())]
+        )
         guarded = ast.BoolOp(ast.And(), [ast.copy_location(test, case.pattern), *filter(None, [case.guard])])
         rest = [ast.If(guarded, case.body, rest)]
     return rest

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import warnings
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from functools import cached_property, wraps
@@ -20,6 +21,8 @@ from typing import Any, Final
 
 from quorate.primitives.types.machine.machine_branches import definition, reached, sources_of
 
+KIND: Final = "quorate_kind"
+"""The attribute that marks commands and queries."""
 _CONVERSION: Final = "quorate_conversion"
 _is_upgrading: Final = ContextVar("is_upgrading", default=False)
 
@@ -46,6 +49,24 @@ class _Conversion:
         used = self.attributes - {"after"}
         return bool(used) and all(callable(vars(kind).get(name)) for name in used)
 
+    def delegates_to(self, kind: type) -> bool:
+        """Whether the method only calls helpers that ``kind`` replaces, and that serve nothing else. Warns if
+        the helpers have other uses, since the class may still mean them as its conversion."""
+        if not self.only_calls(kind):
+            return False
+        sources = sources_of(kind)
+        others = [one for base in kind.__mro__ for name, one in vars(base).items() if name != "upgraded"]
+        trees = (definition(one, sources) for one in others if inspect.isfunction(one))
+        used = {getattr(node, "attr", "") for tree in trees if tree for node in ast.walk(tree)} | {"after"}
+        used |= {one.__name__ for one in others if hasattr(one, KIND)}
+        if used.isdisjoint(self.attributes):
+            return True
+        text = (
+            f"{kind.__name__} overrides what {self._kind.__name__}.upgraded calls, which does not run again"
+        )
+        warnings.warn(f"{text}: define upgraded in {kind.__name__}, even if it does nothing", stacklevel=4)
+        return False
+
     def reached(self, kind: type, former: int) -> set[object]:
         """The statements that the method may run in the class ``kind``."""
         return reached(self.method, kind, former, self._sources)
@@ -56,7 +77,8 @@ class _Conversion:
         version: int = self._kind.VERSION
         if not 1 < version <= former:
             return False
-        return self.reached(kind, former) <= self.reached(self._kind, version - 1)
+        earlier = {version - 1} | {getattr(one, "VERSION", 1) for one in self._kind.__mro__} - {version}
+        return not self.reached(kind, former).difference(*(self.reached(self._kind, one) for one in earlier))
 
 
 def _conversion(kind: Any) -> _Conversion | None:
@@ -74,8 +96,7 @@ def adopt(kind: Any) -> None:
     """Makes the method ``upgraded`` of a new class the conversion of its version, unless it belongs to an
     earlier one."""
     inherited = None if "upgraded" in vars(kind) else _conversion(kind)
-    # An inherited method that only calls what this class overrides does this version's work.
-    if inherited is not None and not inherited.only_calls(kind):
+    if inherited is not None and not inherited.delegates_to(kind):
         return
     if not inspect.isfunction(inspect.getattr_static(kind, "upgraded")):
         return

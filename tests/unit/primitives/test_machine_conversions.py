@@ -14,7 +14,7 @@ import quorate.testing
 from quorate.primitives.types.machine.machine_loading import CLASSES
 
 FIRST = """
-import quorate
+import logging, quorate
 
 class V1(quorate.StateMachine):
     NAME = "Converted"
@@ -91,6 +91,7 @@ STYLES = {
     ),
     "guarded from below": each("if former < {previous}: return\nself.note({version})"),
     "matches": each("match former:\n case {previous}: self.note({version})\n case _: pass"),
+    "logged": each("logging.debug('%s from %s', self, former)\nself.note({version})"),
     "audited": each("self.audit(former)\nself.note({version})"),
     "a helper has all branches": ["self.branch(former)", "", ""],
     "records former": each("self.rows['from'] = former\nself.note({version})"),
@@ -119,6 +120,7 @@ def test_each_conversion_runs_once_in_order(upgrade, style, path):
         "guarded by its version",
         "matches",
         "audited",
+        "logged",
         "records former",
         "records it by a helper",
     ],
@@ -130,6 +132,28 @@ def test_an_inherited_conversion_does_not_run_again(upgrade, style, path):
 @pytest.mark.parametrize("last", ["", "super().upgraded(former)"])
 def test_a_method_that_branches_runs_with_the_newest_class(upgrade, last):
     assert upgrade(["if former < 2: self.note(self.VERSION)", last], [3]) == [3]
+
+
+@pytest.mark.parametrize(
+    "repair",
+    [
+        "if former == 2: self.note(3)\nelse: self.note('both')",
+        "self.note(3 if former == 2 else 'both')",
+        "self.note({1: 'both', 2: 3}[former])",
+    ],
+)
+@pytest.mark.parametrize(("path", "noted"), [((2, 3, 4), [2, 3]), ((2, 4), [2, 3]), ((4,), ["both"])])
+def test_a_branch_for_older_versions_does_not_run_for_a_later_one(upgrade, repair, path, noted):
+    assert upgrade(["self.note(2)", repair, ""], path) == noted
+
+
+def test_an_empty_branch_replaces_a_conversion(upgrade):
+    assert upgrade(["self.note(2)", "if former == 1: return\nself.note(3)"], [3]) == []
+
+
+def test_extending_a_method_that_a_conversion_calls_does_not_repeat_it(upgrade):
+    with pytest.warns(UserWarning, match="define upgraded in V3"):
+        assert upgrade(["self.note(2)", "def note(self, text): super().note(text)"], [2, 3]) == [2]
 
 
 def test_a_skipped_version_need_not_be_a_base_class(upgrade):
