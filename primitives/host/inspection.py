@@ -7,12 +7,15 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.host.catalog import is_listed
+from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER, HostContext
 from quorate.primitives.host.deduplication import DeduplicationTable, Target
-from quorate.primitives.host.instances import Instances
-from quorate.primitives.host.layout import ATTENDED, GROUP_NAMES, HostTable, after
+from quorate.primitives.host.instances import Instance, Instances
+from quorate.primitives.host.layout import ATTENDED, GROUP_NAMES, TARGET, HostTable, after, target_of
 from quorate.primitives.host.sessions import SessionTable
+from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.timers import is_apart
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U16, U32, U64
@@ -55,6 +58,20 @@ class Inspection:
                 held += U32.unpack(count)[0]
                 rows_max -= 1
         return held
+
+    def unattended(self, slots: Slots) -> list[Instance]:
+        """Returns the users' state machines that a timer or a session's end will call. Unlike the other
+        methods, this scans all timers and holds."""
+        tables = [slots.timers, *(moved.timers for moved in slots.moved.values())]
+        keys = {
+            target_of(row[: TARGET.size]) for one in tables for handle, row in one.rows() if is_apart(handle)
+        }
+        used = {slot for session in self._sessions.alive.values() for slot in session.dedups}
+        for slot in used:
+            for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan():
+                keys.add(target_of(U16.pack(slot) + key[U64.size :]))
+        found = [self._instances.find(key) for key in sorted(keys)]
+        return [one for one in found if one is not None and one.is_compared and not is_inert(one)]
 
     def waiting(self, number: int) -> int:
         """Returns how many commands of a live session wait for a deferred reply, such as the grant of a
