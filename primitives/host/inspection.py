@@ -59,9 +59,15 @@ class Inspection:
                 rows_max -= 1
         return held
 
-    def unattended(self, slots: Slots) -> list[Instance]:
-        """Returns the users' state machines that a timer or a session's end will call. Unlike the other
-        methods, this scans all timers and holds."""
+    def of_users(self, slots: Slots) -> list[Instance]:
+        """Returns the users' state machines that have had a call, and are not stopped. Reads every slot."""
+        digests = [self._instances.slot_table(slot, HostTable.DIGEST) for slot in slots.owned()]
+        found = [self._instances.find(target_of(key)) for table in digests for key, _ in table.scan()]
+        return [one for one in found if one is not None and not is_inert(one)]
+
+    def unattended(self, slots: Slots) -> set[Target]:
+        """Returns the partitions with a hold, or with a timer of a user's state machine. Reads all of
+        both."""
         tables = [slots.timers, *(moved.timers for moved in slots.moved.values())]
         keys = {
             target_of(row[: TARGET.size]) for one in tables for handle, row in one.rows() if is_apart(handle)
@@ -70,8 +76,7 @@ class Inspection:
         for slot in used:
             for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan():
                 keys.add(target_of(U16.pack(slot) + key[U64.size :]))
-        found = [self._instances.find(key) for key in sorted(keys)]
-        return [one for one in found if one is not None and one.is_compared and not is_inert(one)]
+        return keys
 
     def waiting(self, number: int) -> int:
         """Returns how many commands of a live session wait for a deferred reply, such as the grant of a
