@@ -42,8 +42,7 @@ def run(directory: Path, *command: str, url: str = "") -> str:
 
 def both_versions() -> str:
     """The module with the second version, after the page's first step of an upgrade."""
-    former = 'class SeatsBefore(quorate.StateMachine):\n    NAME = "Seats"\n'
-    return FILES[0][1].replace("class Seats(quorate.StateMachine):\n", former) + FILES[2][1]
+    return FILES[0][1] + FILES[2][1]
 
 
 def test_the_pages_machine_passes_its_test(tmp_path: Path) -> None:
@@ -59,11 +58,11 @@ def test_its_second_version_goes_on_with_what_the_first_has_reserved(tmp_path: P
         "-c",
         """if True:
         import pytest, quorate.testing
-        from seats import Seats, SeatsBefore
-        seats = quorate.testing.machine(SeatsBefore)
+        from seats import Seats, Seats2
+        seats = quorate.testing.machine(Seats)
         for seat in ("a1", "A1", "a2", "a3", "a4"):
             assert seats.call("reserve", seat, "ann")
-        seats.kind = Seats
+        seats.kind = Seats2
         seats.call("pay", "a1", "ann")
         seats.call("pay", "a1", "ann")
         with pytest.raises(quorate.CommandRefused, match="ann has four seats"):
@@ -107,7 +106,7 @@ def test_it_runs_in_a_cluster_and_is_upgraded_while_it_serves(tmp_path: Path) ->
                 f"""if True:
                 import quorate.blocking, seats
                 with quorate.blocking.connect({cluster.url()!r}) as client:
-                    assert client.machine("monday", kind=seats.Seats).call("reserve", "B9", "bob")""",
+                    assert client.machine("monday", kind=seats.Seats2).call("reserve", "B9", "bob")""",
             )
             with pytest.raises(CommandRefused, match="cat has four seats"):
                 seats.call("reserve", "C5", "cat")

@@ -201,6 +201,7 @@ class Search:
                     continue
                 seen.add(root)
                 found = [*search._forgotten(root), *search._replaced(root), *_roots_of_numbers(root)]
+                found += search._later_versions(root)
                 if root not in checked:
                     found += search._within(root)
                 yield from ((search._path, line, text) for line, text in found)
@@ -282,6 +283,15 @@ class Search:
                 if f"super().{name}" not in source and f"StateMachine.{name}" not in source:
                     text = f"{root.name}.{name} replaces quorate.StateMachine.{name}, also in self.{name}"
                     yield node.lineno, f"{text}: rename it, or write super().{name} for the original"
+
+    def _later_versions(self, root: Definition) -> Iterator[tuple[int, str]]:
+        """Each use of a subclass in a state machine, as when a new version has taken over its name."""
+        if isinstance(root, ast.ClassDef) and self._is_machine(root):
+            for node in ast.walk(root):
+                named = self._classes.get(name_of(node), root)
+                if isinstance(node, ast.Name) and named is not root and root.body[0] in self._lineage(named):
+                    text = f"{node.id} is a later version, so it changes what {root.name} does"
+                    yield node.lineno, f"{text}: write {root.name}"
 
     def _forgotten(self, root: Definition) -> Iterator[tuple[int, str]]:
         """Each line that changes something which does not last."""

@@ -127,6 +127,12 @@ def test_an_overdue_timer_fires_at_once(machine, seconds):
     assert tested.events == [("due", None)]
 
 
+def test_loading_warns_of_a_renamed_class_that_uses_its_old_name(module):
+    classes = "class Old(quorate.StateMachine):\n def fee(self): return Bank.FEE\nclass Bank(Old): FEE = 5"
+    with pytest.warns(UserWarning, match="Bank is a later version.* write Old"):
+        module("renamed", "", classes)
+
+
 def test_a_test_chooses_the_unix_time_and_advances_it(machine):
     tested = machine("return self.now_ms, self.unix_ms", unix_ms=1_700_000_000_000)
     tested.advance(2)
