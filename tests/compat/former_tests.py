@@ -24,7 +24,17 @@ import quorate
 from tests.compat.former import PACKAGES, ROOT
 
 CONTENTS: Final = ("README.md", "pyproject.toml", "docs", "examples", "tests", ":!docs/images")
-LEFT_OUT: Final = ("compat", "fixtures", "fuzz", "kubernetes", "languages", "packaging", "runner", "soak")
+LEFT_OUT: Final = (
+    "compat",
+    "fixtures",
+    "fuzz",
+    "kubernetes",
+    "languages",
+    "packaging",
+    "runner",
+    "soak",
+    "unattended",
+)
 """Folders of ``tests`` that need the release's sources, or other releases."""
 LAUNCHERS: Final = (
     "quorate.ops.cli.app",
@@ -55,6 +65,8 @@ def _names(source: str) -> Iterator[str]:
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
         elif isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield from _INTERNAL.findall(node.value)
+            if node.value in (f"tests.{folder}" for folder in LEFT_OUT):  # For `python -m`.
+                yield node.value
 
 
 def _is_allowed(name: str) -> bool:

@@ -49,6 +49,7 @@ def release(tmp_path_factory):
     return take_former_release(tmp_path_factory.mktemp(RELEASE), RELEASE)
 
 
+@pytest.mark.interpreted  # Like the archive: a compiled 1.0 has other errors for arguments of a wrong type.
 @pytest.mark.long("releases")
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 15 * TIMES))
 def test_old_entries_of_a_machine_keep_their_effect(seed, release, tmp_path):
