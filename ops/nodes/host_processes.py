@@ -28,6 +28,7 @@ from quorate.ops.cli import logs
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
 from quorate.ops.cli.signals import end_of_input, received
 from quorate.ops.nodes.config import Settings, listening, settings
+from quorate.ops.nodes.event_loop import run_process
 from quorate.ops.nodes.fitness import memory_limit, processors
 from quorate.ops.nodes.hosts import Address
 from quorate.ops.nodes.notify import ServiceManager
@@ -420,7 +421,8 @@ def _main(number: int, count: int, numbers: list[int], options_json: str) -> int
     from quorate.ops.nodes import serve  # loads the store, which the supervisor does not need
 
     try:
-        chosen = settings_of(settings(msgspec.json.decode(options_json, type=Options)), number, count)
+        options = msgspec.json.decode(options_json, type=Options)
+        chosen = settings_of(settings(options), number, count)
         logs.configure(chosen.log_level)
         structlog.contextvars.bind_contextvars(process=chosen.node.name)  # All write to one log.
         faulthandler.enable()  # For a node that is ended since it hangs.
@@ -428,7 +430,7 @@ def _main(number: int, count: int, numbers: list[int], options_json: str) -> int
             siblings = frozenset(process_name(chosen.node.name, other) for other in numbers[1:])
             chosen = replace(chosen, node=replace(chosen.node, siblings=siblings))
         lacks = partial(_lacks, chosen.node)
-        return trio.run(partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
+        return run_process(options, partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
     except BaseException as error:  # Nothing above would report it to the user.
         return report(error)
 

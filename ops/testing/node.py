@@ -21,6 +21,7 @@ from quorate.ops.cli import logs
 from quorate.ops.cli.exits import Failure, leaf, one_line
 from quorate.ops.cli.signals import received
 from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.event_loop import run_process
 from quorate.ops.nodes.options import Options
 from quorate.ops.nodes.serve import node_config
 from quorate.ops.testing.requests import Start
@@ -54,9 +55,10 @@ def run(order: Start, channel: socket.socket) -> int:
     os.environ[SALT_VARIABLE] = order.salt
     sys.path += [folder for folder in order.folders if folder not in sys.path]
     try:
-        chosen = settings(msgspec.convert(order.options, Options))
+        options = msgspec.convert(order.options, Options)
+        chosen = settings(options)
         logs.configure(chosen.log_level)
-        trio.run(_serve, node_config(chosen), channel)
+        run_process(options, partial(_serve, node_config(chosen), channel))
     except (Failure, StartError, NodeFailed, BaseExceptionGroup) as error:
         found = leaf(error)
         if not isinstance(found, Failure | StartError | NodeFailed):

@@ -33,7 +33,7 @@ Server = Annotated[str | None, Parameter(metavar="URL")]
 
 
 @app.command
-async def node(
+def node(
     *,
     hosts: Hosts,
     founders: Positive = 3,
@@ -77,12 +77,17 @@ async def node(
     from quorate.ops.kubernetes.api import connect, own_namespace
     from quorate.ops.kubernetes.pods import Place
     from quorate.ops.kubernetes.starting import Start, run
+    from quorate.ops.nodes.event_loop import run_process
 
     options = _read(config, data, zone)
     logs.configure(options.log_level or "info")
     place = Place(pod or socket.gethostname(), hosts)
-    start = Start(connect(server), own_namespace(namespace), place, options, founders)
-    return await run(start, options, restore, strict=os.environ.get("QUORATE_STRICT_RESTORE") == "1")
+
+    async def main() -> int:
+        start = Start(connect(server), own_namespace(namespace), place, options, founders)
+        return await run(start, options, restore, strict=os.environ.get("QUORATE_STRICT_RESTORE") == "1")
+
+    return run_process(options, main)
 
 
 @app.command
