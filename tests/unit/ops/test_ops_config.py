@@ -149,7 +149,7 @@ def test_a_store_relative_to_the_working_directory_stays_in_use(
 
 
 @pytest.mark.parametrize("places", [["n1"], ["n1", "etc/n1"]])
-async def test_the_data_flag_overrides_the_file(
+def test_the_data_flag_overrides_the_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], places: list[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -158,7 +158,7 @@ async def test_the_data_flag_overrides_the_file(
     for place in places:
         StoreDirectory.open(tmp_path / place, "n1").close()
     with pytest.raises(Failure, match="--groups 0"):  # It is checked last, and keeps the node from starting.
-        await serve(config=path, options=Options(data=str(tmp_path / "third"), groups=0))
+        serve(config=path, options=Options(data=str(tmp_path / "third"), groups=0))
     assert capsys.readouterr().err == ""
 
 
