@@ -126,6 +126,13 @@ TRACES: Final = "traces"
 """The feature of naming the traces that requests belong to."""
 CAPABILITIES: Final = Capabilities(VERSION, VERSION, (MOVES, TRACES, JOINS))
 """Versions and features of this release, as a client and as a node."""
+SPARE: Final = "spare"
+"""The feature of a connection that its client can do without. The node closes it when it needs room."""
+
+
+def with_spare(capabilities: Capabilities) -> Capabilities:
+    """The capabilities of an end of a spare connection."""
+    return Capabilities(capabilities.lowest, capabilities.highest, (*capabilities.features, SPARE))
 
 
 class Negotiated(NamedTuple):

@@ -29,6 +29,7 @@ from quorate.router.tls.certificates import REVOKED
 from quorate.router.tls.tlssession import TlsSession
 from quorate.router.wire.connection import (
     CAPABILITIES,
+    SPARE,
     Capabilities,
     Connection,
     Hello,
@@ -40,6 +41,7 @@ from quorate.router.wire.connection import (
     encode_refused,
     encode_welcome,
     negotiate,
+    with_spare,
 )
 from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.engine.access.audit import Caller
@@ -436,15 +438,18 @@ class ClientServer:
             client.session.trust()
 
     def _welcome(self, client: _Client, hello: Hello, shard_map: ShardMap) -> None:
-        protocol = client.protocol
-        protocol.negotiated = negotiate(hello.capabilities, self._capabilities)
+        protocol, offered = client.protocol, self._capabilities
+        if SPARE in hello.capabilities.features:
+            self.door.take_spare(client.visit)
+            offered = with_spare(offered)
+        protocol.negotiated = negotiate(hello.capabilities, offered)
         welcome = Welcome(
             protocol.negotiated.version,
             shard_map.cluster_id,
             self._node,
             self._boot_id,
             shard_map.version,
-            capabilities=self._capabilities if hello.has_range else None,
+            capabilities=offered if hello.has_range else None,
         )
         if self._last_welcome[0] != welcome:
             self._last_welcome = welcome, encode_welcome(welcome)

@@ -2,6 +2,8 @@
 
 The door never lets unauthenticated connections keep a user out. If it needs room, it closes the oldest of
 them: a user's connection is admitted within a few round trips, so it is never the oldest for long.
+
+Nor do spare connections keep a user out: the door has closed them all before any limit is near.
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ _REVOKED: Final = Denial(Cause.CERTIFICATE, REVOKED)
 _DISPLACED: Final = Denial(
     Cause.CROWDED, "the port has too many unauthenticated connections, and closes the oldest"
 )
+_NO_SPARES: Final = Denial(Cause.CROWDED, "the port has no room for spare connections")
 _CHECKS: Final = 5
 """How often the door checks for late connections within the time for a greeting."""
 
@@ -116,6 +119,9 @@ class Door:
         # door has to close them before the standby is full.
         share = max(LINGERING_MAX, limits.all // 8) if gate.relay_key else UNAUTHENTICATED_MAX
         self._unauthenticated_max: Final = min(share, UNAUTHENTICATED_MAX)
+        self._spares: Final[dict[Visit, None]] = {}
+        most = limits.all // 8 if gate.relay_key else limits.all
+        self._lowest_limit: Final = min(most, limits.per_address or most, limits.per_user or most)
         self._kept: Final[OrderedDict[Visit, int]] = OrderedDict()
         """The bytes that the port keeps for each of them, if any."""
         self._kept_bytes = 0
@@ -131,6 +137,11 @@ class Door:
 
     def enter(self, shown: Caller, end: Callable[[Denial], object]) -> Visit:
         """Counts a new connection. Raises :class:`Denied` if there is no room."""
+        if self._spares and len(self._visits) >= self._lowest_limit * 3 // 4:
+            spare, _ = self._spares.popitem()
+            self.leave(spare)
+            with Contained(f"closing a connection to {self._name}"):
+                spare.end(_NO_SPARES)
         if len(self._visits) >= self.limits.all and not self._make_room():
             denial = Denial(Cause.CROWDED, f"{self._name} already has {self.limits.all} clients")
             self.refused.note_over_limit(denial.text)
@@ -186,6 +197,13 @@ class Door:
         self.weigh(visit, 0)
         self._unauthenticated.pop(visit, None)
 
+    def take_spare(self, visit: Visit) -> None:
+        """Marks an admitted connection as one that its client can do without. Raises :class:`Denied` well
+        before the door has to close such connections, so that they do not displace one another."""
+        if len(self._visits) > self._lowest_limit // 2:
+            raise Denied(_NO_SPARES)
+        self._spares[visit] = None
+
     def _take_shares(self, visit: Visit, caller: Caller) -> None:
         self._release_shares(visit)
         address = counted_host(caller.address)
@@ -233,6 +251,7 @@ class Door:
         """The connection is closed. May be called again."""
         if visit in self._visits:
             del self._visits[visit]
+            self._spares.pop(visit, None)
             self._unauthenticated.pop(visit, None)
             self._kept_bytes -= self._kept.pop(visit, 0)
             self._addresses.release(visit.address)

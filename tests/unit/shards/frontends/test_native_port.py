@@ -31,6 +31,7 @@ from quorate.router.wire.connection import (
     decode_refused,
     decode_welcome,
     encode_hello,
+    with_spare,
 )
 from quorate.router.wire.frames import (
     VERSION,
@@ -463,6 +464,24 @@ async def test_the_number_of_client_connections_is_limited(serving: Serving) -> 
         await first.stream.aclose()
         await rig.engine.until(lambda: rig.engine.closed == [0])
         await rig.greeted()
+
+
+@pytest.mark.parametrize("limit", ["clients_max", "per_address_max", "per_user_max"])
+async def test_spare_connections_are_gone_before_any_limit_is_reached(serving: Serving, limit: str) -> None:
+    hello = encode_hello("test", with_spare(CAPABILITIES))
+    async with serving(**{"clients_max": 100, limit: 8}) as rig:
+        for _ in range(4):
+            spare = await rig.client()
+            await spare.stream.send_all(hello)
+            assert decode_welcome((await spare.next())[1]).capabilities == with_spare(CAPABILITIES)
+        late = await rig.client()
+        await late.stream.send_all(hello)
+        assert (await late.refusal())[0] == "overloaded"
+        assert rig.engine.closed == [4]
+        for _ in range(8):
+            await rig.greeted()
+        assert [(await spare.refusal())[0] for spare in rig.clients[:4]] == ["overloaded"] * 4
+        assert (rig.server.door.connections, rig.server.refused.over_limit) == (8, 0)
 
 
 async def test_one_address_cannot_take_all_connections(serving: Serving) -> None:
