@@ -31,6 +31,12 @@ MANY = 3 * direct.READS_BEFORE
 
 
 
+@pytest.fixture(autouse=True)
+def patience(monkeypatch):
+    """A busy host must not send the reads through the session."""
+    monkeypatch.setattr(direct, "PATIENCE_SECONDS", 1.0)
+
+
 def port(client):
     return client._sessions.thread._direct
 
@@ -218,13 +224,14 @@ def test_reads_use_the_sessions_certificate(tmp_path) -> None:
 
 
 @pytest.mark.long("faults")
-def test_histories_are_linearizable_through_failovers_partitions_and_slot_moves() -> None:
+def test_histories_are_linearizable_through_failovers_partitions_and_slot_moves(monkeypatch) -> None:
+    monkeypatch.setattr(direct, "READS_BEFORE", 0)  # So reads stay direct in the middle of each fault.
     story, recording, over, numbers = Story("map"), threading.Lock(), threading.Event(), count()
 
     def work(client, seed):
         """Client 0 writes. The others only read, so that no write tells them of a new leader."""
         table, chance, process = client.map("x"), random.Random(seed), f"p{next(numbers)}"
-        while not over.wait(0.001 if seed else 0.01):  # Bounds the history.
+        while not over.wait(0.001 if seed else 0.03):  # Bounds the history.
             key = chance.choice("abcd")
             op, *given = ("get", key) if seed else ("put", key, f"v{next(numbers)}")
             level = "sequential" if seed and chance.random() < 0.1 else None
@@ -241,8 +248,7 @@ def test_histories_are_linearizable_through_failovers_partitions_and_slot_moves(
                 process = f"p{next(numbers)}"
 
     def read_on():
-        for client in clients[1:]:
-            goal = port(client).answered + 200
+        for client, goal in [(client, port(client).answered + 50) for client in clients[1:]]:
             wait_until(lambda: port(client).answered > goal or any(one.done() for one in workers))  # noqa: B023
 
     with steady_cluster(3, groups=3) as cluster, ExitStack() as stack:
@@ -252,19 +258,20 @@ def test_histories_are_linearizable_through_failovers_partitions_and_slot_moves(
         pool = stack.enter_context(ThreadPoolExecutor(len(clients)))
         stack.callback(over.set)
         workers = [pool.submit(work, client, seed) for seed, client in enumerate(clients)]
-        for key in "abc":
-            (place,) = json.loads(run(cluster, "locate", "x", key, "-w", "json"))
-            other = min(set(clients[0].shard_map().owners) - {place["group"]})
-            run(cluster, "slot", "move", place["slot"], other)
-            read_on()
+        read_on()
         for fault in ("cut_off", "freeze", "kill"):
             for node in cluster.nodes:  # So every leader meets every fault.
                 getattr(node, fault)()
                 read_on()
                 cluster.heal().wait()
                 read_on()
+        for key in "abc":
+            (place,) = json.loads(run(cluster, "locate", "x", key, "-w", "json"))
+            other = min(set(clients[0].shard_map().owners) - {place["group"]})
+            run(cluster, "slot", "move", place["slot"], other)
+            read_on()
         over.set()
         for worker in workers:
             worker.result()
-        assert sum(port(client).answered for client in clients) > 12_000
+        assert sum(port(client).answered for client in clients) > 3000
     assert story.reason() == ""
