@@ -21,14 +21,13 @@ from quorate.router.wire.connection import CAPABILITIES
 from tests.blocking.test_processes import finish, start
 from tests.helpers.checker_story import UNKNOWN, Story
 from tests.helpers.devprocess import quorate as command
-from tests.helpers.nodeprocess import a_cluster
+from tests.helpers.nodeprocess import NAMES, a_cluster
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
 MANY = 3 * direct.READS_BEFORE
-
 
 
 @pytest.fixture(autouse=True)
