@@ -228,3 +228,28 @@ def test_closed_standard_streams_change_no_exit_code(command: str, code: int) ->
     done = subprocess.run(["sh", "-c", line], capture_output=True, text=True, timeout=GUARD_S, check=False)
     assert done.returncode == code
     assert "internal error" not in done.stderr
+
+
+_LEAVES_A_CYCLE = """
+import gc, sys
+from quorate.ops.cli.main import main
+from quorate.ops.commands.tools import version
+
+def command() -> None:
+    cycle = [Note()]
+    cycle.append(cycle)
+    print(gc.isenabled(), gc.get_threshold() == thresholds, gc.get_freeze_count() > 0)
+
+class Note:
+    def __del__(self, write=sys.stdout.write):
+        write("finalized")
+
+thresholds, version.show_version = gc.get_threshold(), command
+main()
+"""
+
+
+def test_a_command_collects_garbage_as_usual_and_its_objects_are_finalized_at_exit() -> None:
+    words = [sys.executable, "-c", _LEAVES_A_CYCLE, "version"]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=GUARD_S, check=True)
+    assert done.stdout == "True True True\nfinalized"
