@@ -125,7 +125,7 @@ def test_nodes_write_the_same_state_at_different_times_and_sizes() -> None:
 
 def test_due_groups_are_written_in_turns_in_the_order_of_their_changes() -> None:
     stage = Stage(5)
-    for group, size in ((3, 60), (0, 60), (4, 500), (1, 20), (2, 20)):
+    for group, size in ((3, 60), (0, 60), (4, 500), (1, 50), (2, 50)):
         stage.apply(0, group, size)
     assert stage.round(300) == [3, 0], "the second goes beyond the slice"
     assert stage.flushes.due_ms == 300, "and the next round is not to wait"
@@ -210,3 +210,21 @@ def test_logs_are_cut_at_intervals_until_their_groups_rest() -> None:
     assert stage.cut == [0, 1, 0, 1]
     stage.round(1500)
     assert stage.cut == [0, 1, 0, 1, 0]
+
+
+def test_small_groups_share_the_sync_of_a_due_one_and_large_ones_wait() -> None:
+    stage = Stage(4, replace(SETTINGS, flush_slice_bytes=1 << 20, flush_bytes=1 << 20))
+    for group, size in enumerate((10, 10, 100_000, 10)):
+        stage.apply(10 * group, group, size)
+    assert stage.round(299) == []
+    assert stage.round(300) == [0, 1] and stage.settled == 1
+    assert stage.round(319) == []
+    assert stage.round(320) == [2, 3] and stage.settled == 2
+
+
+def test_early_groups_stay_within_the_slice() -> None:
+    stage = Stage(3)
+    for group in range(3):
+        stage.apply(10 * group, group, 60)
+    assert stage.round(300) == [0, 1]
+    assert stage.round(301) == []
