@@ -137,6 +137,13 @@ def test_a_refusal_names_the_operation_the_primitive_and_the_missing_right(secur
     trio.run(main)
 
 
+def test_a_first_write_is_refused_for_lack_of_the_right_to_write(secured: Secured) -> None:
+    for name in ("shop-first", "first"):
+        secured.run("map", "put", name, "x", "1")
+    for name in ("shop-first", "shop-missing", "first", "missing"):
+        assert "needs the right write" in secured.run("map", "put", name, "x", "2", user="bob", code=7)
+
+
 def test_a_user_sees_the_names_only_of_what_it_may_read(secured: Secured) -> None:
     secured.run("map", "put", "secret", "x", "1")
     secured.run("map", "put", "shop-c", "x", "1")
