@@ -14,6 +14,7 @@ from itertools import count
 import pytest
 
 import quorate.blocking
+from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, PermissionDenied
 from quorate.router.blocking import client_thread, direct, spare
@@ -21,7 +22,7 @@ from quorate.router.wire.connection import CAPABILITIES
 from tests.blocking.test_processes import finish, start
 from tests.helpers.checker_story import UNKNOWN, Story
 from tests.helpers.devprocess import quorate as command
-from tests.helpers.nodeprocess import NAMES, a_cluster
+from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 
