@@ -6,5 +6,6 @@
 - ``catalog.py``, ``admin.py``: listing and deleting primitives; requests of administrators
 - ``watches.py``, ``holds.py``: watches and leases as the handles use them
 - ``threads.py``: ``run_in_thread()``, for blocking work inside a block
+- ``fleet.py``, ``timers.py``: the timer and the reader that the clients of a trio run share
 - ``outages.py``: the log messages while no node can be reached
 """

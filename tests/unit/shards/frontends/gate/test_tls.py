@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 
@@ -15,6 +16,7 @@ import quorate
 import quorate.blocking
 from quorate.ops.cli import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
+from quorate.router.client.fleet import MANY_CLIENTS
 from quorate.router.links.link import SocketLink
 from quorate.router.links.network import SYSTEM, open_stream
 from quorate.router.links.tlslink import dial_secured
@@ -69,6 +71,17 @@ async def test_a_client_sends_and_receives_more_than_a_socket_holds(address: str
                 for at in range(8):
                     group.start_soon(names.put, at, os.urandom(900_000))
             assert {len(await names.get(at) or b"") for at in range(8)} == {900_000}
+
+
+@pytest.mark.cluster
+async def test_the_reader_of_many_clients_receives_large_answers(address: str, certs: Path) -> None:
+    async with AsyncExitStack() as stack:
+        for _ in range(MANY_CLIENTS):
+            connecting = quorate.connect(f"quorate://{address}", tls=files(certs, "alice"))
+            client = await stack.enter_async_context(connecting)
+        for size in (1, 16_384, 65_536, 900_000):
+            await client.map("shared").put(size, bytes(size))
+            assert await client.map("shared").get(size) == bytes(size)
 
 
 @pytest.mark.cluster

@@ -1,0 +1,59 @@
+"""Keeps the timers of many clients with one trio deadline.
+
+A deadline of its own would cost a client a cancel scope, an exception and a task switch at each expiry.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from heapq import heappop, heappush
+from itertools import count
+from typing import Final
+
+import trio
+
+from quorate.router.interrupts import uninterrupted
+
+
+@uninterrupted
+class Timers:
+    """Calls functions at times of trio's clock, while a task is in :meth:`run`."""
+
+    def __init__(self) -> None:
+        self._heap: Final[list[tuple[float, int]]] = []
+        """Deadlines and numbers of timers, including cancelled ones."""
+        self._pending: Final[dict[int, Callable[[], None]]] = {}
+        self._numbers: Final = count(1)
+        self._now: Final = trio.lowlevel.current_clock().current_time
+        self._sleep: trio.CancelScope | None = None
+
+    def start(self, seconds: float, expire: Callable[[], None]) -> int:
+        """Calls ``expire`` after ``seconds``; it must neither block nor raise. Returns the timer's number."""
+        heap, pending = self._heap, self._pending
+        if len(heap) > 4 * len(pending) + 16:
+            heap[:] = sorted(timer for timer in heap if timer[1] in pending)
+        deadline, number = self._now() + seconds, next(self._numbers)
+        pending[number] = expire
+        heappush(heap, (deadline, number))
+        if self._sleep is not None and deadline < self._sleep.deadline:
+            self._sleep.deadline = deadline
+        return number
+
+    def cancel(self, number: int) -> None:
+        """Stops a timer, unless it has expired."""
+        self._pending.pop(number, None)
+
+    async def run(self) -> None:
+        """Serves the timers until cancelled. Another task may then take over."""
+        heap, pending = self._heap, self._pending
+        while True:
+            with trio.move_on_at(heap[0][0] if heap else math.inf) as self._sleep:
+                await trio.sleep_forever()
+            self._sleep, now, due = None, self._now(), []
+            while heap and (heap[0][0] <= now or heap[0][1] not in pending):
+                due.append(heappop(heap)[1])
+            for number in due:
+                expire = pending.pop(number, None)
+                if expire is not None:
+                    expire()
