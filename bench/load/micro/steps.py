@@ -30,6 +30,7 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, SLOTS, GroupId, NodeId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import (
     COMMAND_HEADER,
+    QUERY_TYPE_AT,
     TYPE_AT,
     Answer,
     Command,
@@ -444,10 +445,10 @@ class FakeNode:
             (count,) = _COUNT.unpack_from(record, COMMAND_HEADER.size - _COUNT.size)
             first, self._revision = self._revision + 1, self._revision + count
             return encode_batch_ok(count, first)
-        if record[0] == Kind.QUERY:
+        if record[0] == Kind.QUERY and record[QUERY_TYPE_AT] != Type.CATALOG:
             return self._entry
         self._revision += 1
-        if record[0] == Kind.COMMAND and record[TYPE_AT] == Type.CATALOG:
+        if record[0] == Kind.QUERY or (record[0] == Kind.COMMAND and record[TYPE_AT] == Type.CATALOG):
             return encode_answer(Code.OK, self._revision, _FOUND.pack(self._revision, Map.TYPE, 16))
         return encode_answer(Code.OK, self._revision)
 
