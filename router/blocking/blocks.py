@@ -31,7 +31,7 @@ class Block:
 
     def __init__(self, thread: ClientThread, manager: AbstractAsyncContextManager[Any]) -> None:
         self._thread: Final = thread
-        self._manager: Final = manager
+        self._manager = manager
         self._leaving = trio.Event()
         self._over = Milestone()
         self._raises: type[Exception] | None = None

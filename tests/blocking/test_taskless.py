@@ -34,7 +34,7 @@ def tasks(client):
 
     class Recorder(trio.abc.Instrument):
         def task_spawned(self, task):
-            if task.name.endswith(("._execute", "._complete")):
+            if task.name.endswith(("._execute", "._complete", "Block._run")):
                 names.append(task.name)
 
     client.reach(timeout=GUARD_S)
@@ -42,7 +42,7 @@ def tasks(client):
     return names
 
 
-@pytest.mark.parametrize(("kind", "name"), sorted(PLAIN))
+@pytest.mark.parametrize(("kind", "name"), sorted(one for one in PLAIN if one[1] != "release"))
 def test_a_plain_call_starts_no_task(client, tasks, kind, name):
     opener = {"KeyLock": "map", "WorkQueue": "work_queue"}.get(kind, kind.lower())
     handle = getattr(client, opener)(f"plain {kind} {name}")
@@ -60,8 +60,9 @@ def test_a_plain_call_may_make_several_requests(client, tasks):
     assert tasks == []
 
 
-def test_entering_and_leaving_a_lock_are_plain_calls(client, tasks):
-    lock = client.lock("plain block")
+@pytest.mark.parametrize("of_key", [False, True])
+def test_the_block_of_a_lock_needs_no_task(client, tasks, of_key):
+    lock = client.map("plain blocks").lock("k") if of_key else client.lock("plain block")
     with lock:
         assert lock.try_acquire() is None
     with lock.try_acquire():

@@ -1,0 +1,94 @@
+"""The block of a lock, which gets its task only if something goes wrong.
+
+Most blocks end while the lock is still held, and then a task would cost more than both requests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, NamedTuple, Self
+
+import trio
+
+from quorate.primitives.errors import ClientClosed
+from quorate.primitives.handles.holding import Held
+from quorate.router.blocking.blocks import Block
+from quorate.router.blocking.calls import CLOSED
+from quorate.router.blocking.client_thread import ClientThread
+from quorate.router.blocking.taskless import is_plain
+
+
+def block_of(thread: ClientThread, grant: Held) -> Block:
+    """Returns the cheapest block that can guard ``grant``."""
+    return (_LockBlock if is_plain(grant, "release") else Block)(thread, grant)
+
+
+class _OnLoss(NamedTuple):
+    cancel: Callable[[], object]
+
+
+class _LateScope:
+    """The scope of a grant's block. A task joins that block later, with ``async with``."""
+
+    def __init__(self, grant: Held, start_task: Callable[[], object]) -> None:
+        self._grant: Final = grant
+        self._start_task: Final = start_task
+        self._scope: Final = trio.CancelScope()
+
+    def cancel(self) -> None:
+        self._scope.cancel()
+        self._start_task()
+
+    def __enter__(self) -> None:
+        """There is no task yet."""
+
+    def __exit__(self, *raised: Any) -> bool:
+        return self._scope.__exit__(*raised)
+
+    async def __aenter__(self) -> Held:
+        self._scope.__enter__()
+        return self._grant
+
+    async def __aexit__(self, *raised: Any) -> bool | None:
+        return await self._grant.__aexit__(*raised)
+
+
+class _LockBlock(Block):
+    _late: _LateScope | None = None
+    """Until the task starts, or the block is left without one."""
+
+    async def guard(self) -> Self:
+        if self._thread.tasks is None:
+            raise ClientClosed(CLOSED)
+        self.value = self._manager
+        self._late = _LateScope(self.value, self._start_task)
+        self.value._begin_block(self._late)
+        return self
+
+    def _start_task(self) -> None:
+        late, self._late = self._late, None
+        if late is not None and self._thread.tasks is not None:
+            self._manager = late
+            self._thread.tasks.start_soon(self._run, lambda: None)
+
+    def leave_soon(self, raised: type[BaseException] | None = None) -> None:
+        super().leave_soon(raised)
+        self._start_task()
+
+    async def leave(self, raised: type[BaseException] | None = None) -> None:
+        grant, stepper = self.value, self._thread.stepper
+        if self._late is None or raised is not None or stepper.current is None or grant.lost:
+            await super().leave(raised)
+            return
+        self._late = None
+        self._leaving.set()
+        self._over.set()
+        grant._guard.stop()
+        grant._guard = grant._scope = None
+        try:
+            # The wait ends with the lease, since the cluster then releases the lock anyway.
+            with grant._lease.guard(_OnLoss(partial(stepper.interrupt, stepper.current))):
+                await grant.release()
+        finally:
+            grant._release_lease()
