@@ -20,6 +20,7 @@ from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.values import PLAIN, Codec
 from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
 from quorate.primitives.public import publish
+from quorate.primitives.wire.attempt_records import Share
 from quorate.primitives.wire.codec import as_builtin, check_namespace
 from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PARTITIONS_MAX, TTL_MS_MAX
 from quorate.primitives.wire.position import Position
@@ -160,6 +161,11 @@ class ClientPort(Protocol):
     def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Awaitable[Answer]:
         """Executes an encoded transaction. ``grants`` is like ``deferred`` of :meth:`command`. The answer's
         code may also be UNKNOWN_PRIMITIVE."""
+
+    async def send_shares(self, shares: list[Share], pause_s: float) -> list[Answer]:
+        """Makes one attempt at a transaction across groups, after a random part of ``pause_s``. Returns an
+        answer for each share, up to the first that is not OK. Its code may also be UNKNOWN_PRIMITIVE, or
+        WITHDRAWN: the attempt was given up."""
 
     def forget(self, ref: Reference) -> None:
         """Looks the name up again at its next use."""

@@ -35,6 +35,7 @@ from quorate.primitives.wire.transaction_records import (
 T = TypeVar("T")
 
 _NO_OPTIONS: Final[Mapping[str, Any]] = {}
+_OR_ACROSS: Final = "Or pass across_groups=True or --across-groups"
 
 
 class Pause:
@@ -243,17 +244,22 @@ class RunningStep:
             self.go_on(None, self._failure)
 
 
-def running_steps(port: ClientPort, given: Sequence[Any]) -> list[RunningStep]:
+def running_steps(port: ClientPort, given: Sequence[Any], across_groups: bool) -> list[RunningStep]:
     """Raises TypeError, ValueError or TooLarge unless the steps can be one transaction."""
     if len(given) > CALLS_MAX:
         raise TooLarge(f"a transaction of {len(given)} steps; at most {CALLS_MAX} are allowed")
     gathering = port.gathering
     steps = [RunningStep(port, gathering, index, one) for index, one in enumerate(given)]
     for running in steps[1:]:
-        if _place(running.ref) != _place(steps[0].ref):
+        if across_groups and running.ref.namespace != steps[0].ref.namespace:
+            raise running.refusal(
+                f"its namespace is {running.ref.namespace!r}, and that of step 1 is "
+                f"{steps[0].ref.namespace!r}: make a transaction for each"
+            )
+        if not across_groups and _place(running.ref) != _place(steps[0].ref):
             raise running.refusal(
                 f"it is not co-located with {shown_name(steps[0].ref.name)}: open both by "
-                "client.together(key) or with --together KEY, with the same key and namespace"
+                f"client.together(key) or with --together KEY, with the same key and namespace. {_OR_ACROSS}"
             )
     return steps
 
@@ -293,7 +299,7 @@ def _common_key(steps: list[RunningStep]) -> bytes | None:
             raise running.refusal(
                 "its keys are spread over partitions in several groups, so each step must name the same "
                 "single key. For more, open it by client.together(key), or with pinned=True; on the command "
-                "line, use --together KEY"
+                f"line, use --together KEY. {_OR_ACROSS}"
             )
     return steps[0].key
 
@@ -312,7 +318,6 @@ def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, boo
             return None  # One of the handles remembers a deleted primitive.
         slot, number = port._locate(first, key)
         partition = Partition(first.primitive.slot, number)
-    grants = False
     for running in steps:
         primitive, asked = running.ref.primitive, running.part
         if primitive is None:
@@ -324,12 +329,17 @@ def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, boo
         if reason:
             raise running.refusal(reason)
         parts.append(part)
-        grants = grants or part.kind == PartKind.GRANT
+    body, grants = encoded(steps, parts)
+    return slot, body, grants
+
+
+def encoded(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
+    """The body with the calls of one slot's steps, and whether it grants something."""
     for at, running in enumerate(steps):
         running.is_overtaken = parts[at].kind == PartKind.QUERY and is_changed_by(parts[at], parts[at + 1 :])
         if running.is_overtaken and running.has_more:
             raise running.too_large()
-    return slot, encode_parts(parts), grants
+    return encode_parts(parts), any(part.kind == PartKind.GRANT for part in parts)
 
 
 def finish(steps: list[RunningStep], answer: Answer) -> None:

@@ -1,5 +1,5 @@
-"""Runs a transaction at the client: gathers one request from each step's method, sends them as one command,
-and lets each method finish with its own answer."""
+"""Runs a transaction at the client: gathers one request from each step's method, sends them together, and
+lets each method finish with its own answer."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from quorate.primitives.errors import Code, QuorateError, Unavailable
+from quorate.primitives.backoff import Pauses
+from quorate.primitives.errors import Code, Overloaded, QuorateError, Unavailable
 from quorate.primitives.handles.handle import ClientPort, Taking, together
 from quorate.primitives.handles.running_steps import (
     RunningStep,
@@ -19,6 +20,7 @@ from quorate.primitives.handles.running_steps import (
     running_steps,
     waiting,
 )
+from quorate.primitives.handles.shares import divide
 from quorate.primitives.handles.steps import Step
 from quorate.primitives.types.map.machine_writes import written_before
 from quorate.primitives.wire.records import Answer
@@ -26,17 +28,25 @@ from quorate.primitives.wire.transaction_records import FAILURE
 
 ATTEMPTS_MAX: Final = 8
 """How often a transaction is sent because a primitive of it was deleted meanwhile."""
+ABORTS_MAX: Final = 12
+"""How often a transaction across groups is sent because an attempt was given up."""
+
+Answers = list[tuple[list[RunningStep], Answer]]
+"""The steps of each slot, with its answer. After a failure, only the slot that has failed."""
 
 
 class Transaction(Taking):
     """One call of ``transact``."""
 
-    __slots__ = ("_port", "_steps")
+    __slots__ = ("_is_across", "_port", "_steps")
 
-    def __init__(self, port: ClientPort, steps: Sequence[Step[Any] | tuple[Any, ...]]) -> None:
+    def __init__(
+        self, port: ClientPort, steps: Sequence[Step[Any] | tuple[Any, ...]], *, across_groups: bool = False
+    ) -> None:
         """Raises TypeError, ValueError or TooLarge unless the steps can be one transaction."""
         self._port: Final = port
-        self._steps: Final = running_steps(port, steps)
+        self._steps: Final = running_steps(port, steps, bool(across_groups))
+        self._is_across: Final = across_groups
 
     async def run(self) -> tuple[Any, ...]:
         """Returns the result of each step."""
@@ -47,8 +57,11 @@ class Transaction(Taking):
             while (reading := begin(steps)) is not None:
                 await self._read_outside(reading)
             if asking := waiting(steps):
-                answer = await self._send(asking)
-                finish(asking, answer if answer.code == Code.OK else await self._correct(asking, answer))
+                answers = await self._send(asking)
+                if answers[0][1].code != Code.OK:
+                    answers = await self._correct(asking, answers)
+                for share, answer in answers:
+                    finish(share, answer)
                 for reading in waiting(asking):
                     await self._read_outside(reading)
         except BaseException:
@@ -82,34 +95,56 @@ class Transaction(Taking):
             else:
                 running.go_on(answer)
 
-    async def _correct(self, asking: list[RunningStep], answer: Answer) -> Answer:
+    async def _correct(self, asking: list[RunningStep], answers: Answers) -> Answers:
         """Sends the transaction again while it fails only for the stored form of a value: see
         ``forms.py``. It tries each form once, since an earlier step may be what changes the value."""
-        tried: set[tuple[int, bytes]] = set()
-        while answer.code == Code.CONDITION:
+        tried: set[tuple[RunningStep, bytes]] = set()
+        while answers[0][1].code == Code.CONDITION:
+            share, answer = answers[0]
             at, code = FAILURE.unpack_from(answer.result)
-            part, correction = asking[at].part, asking[at].correction
+            failed = share[at]
+            part, correction = failed.part, failed.correction
             if code != Code.CONDITION or part is None or correction is None:
                 break
-            tried.add((at, part.body))
-            primitive = asking[at].ref.primitive
-            earlier = [step.part for step in asking[:at] if step.part and step.ref.primitive == primitive]
+            tried.add((failed, part.body))
+            primitive = failed.ref.primitive
+            earlier = [step.part for step in share[:at] if step.part and step.ref.primitive == primitive]
             other = await correction(written_before(part, earlier))
-            if other is None or (at, other[1]) in tried:
+            if other is None or (failed, other[1]) in tried:
                 break
-            asking[at].part = part._replace(args=other[0], body=other[1])
-            answer = await self._send(asking)
-        return answer
+            failed.part = part._replace(args=other[0], body=other[1])
+            answers = await self._send(asking)
+        return answers
 
-    async def _send(self, asking: list[RunningStep]) -> Answer:
+    async def _send(self, asking: list[RunningStep]) -> Answers:
         for _ in range(ATTEMPTS_MAX):
-            if (made := request(self._port, asking)) is not None:
+            answers: Answers = []
+            if self._is_across:
+                answers = await self._send_across(asking)
+            elif (made := request(self._port, asking)) is not None:
                 slot, body, grants = made
-                answer = await self._port.send_transaction(slot, body, grants=grants)
-                is_refused = answer.code == Code.CONDITION
-                if (answer.result[1] if is_refused else answer.code) != Code.UNKNOWN_PRIMITIVE:
-                    return answer
+                answers = [(asking, await self._port.send_transaction(slot, body, grants=grants))]
+            if answers:
+                code, _, result = answers[0][1]
+                if (result[1] if code == Code.CONDITION else code) != Code.UNKNOWN_PRIMITIVE:
+                    return answers
             for running in asking:
                 self._port.forget(running.ref)
             await self._resolve(asking, has_keys=True)
         raise Unavailable("primitives were deleted too often while the transaction was tried")
+
+    async def _send_across(self, asking: list[RunningStep]) -> Answers:
+        """Returns nothing if a primitive has to be looked up or created first."""
+        shares = divide(self._port, asking)
+        if shares is None:
+            return []
+        pauses = Pauses(0.25, 8.0)
+        for aborts in range(ABORTS_MAX):
+            # The first abort mostly comes from an old ticket. Later ones mean that the lines are too long.
+            answers = await self._port.send_shares(shares.encoded, pauses.next_s() if aborts > 1 else 0.0)
+            if answers[-1].code != Code.WITHDRAWN:
+                return shares.answered(answers)
+        raise Overloaded(
+            f"the transaction could not reserve its data in time, {ABORTS_MAX} times in a row: use fewer "
+            "steps, or fewer callers for the same keys"
+        )

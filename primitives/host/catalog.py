@@ -99,6 +99,12 @@ class CatalogOp:
     TRANSACT: Final = 7
     """A command, ``[]``, with calls to primitives of the slot as its body; see ``transaction_records``. The
     class ``Transactions`` executes it, not the catalog's state machine."""
+    PREPARE: Final = 8
+    COMMIT: Final = 9
+    """Commands of a transaction across groups; see ``attempt_records``."""
+    FINISH: Final = 10
+    """Ends such a transaction in one slot. It travels like a query, since it needs neither a registration nor
+    a sequence number, but the leader logs it."""
 
 
 class Found(NamedTuple):

@@ -45,6 +45,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.across.attempts import Attempts
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import PLAIN, WAITER
 from quorate.primitives.host.deduplication import DeduplicationTable, Target
@@ -54,9 +55,14 @@ from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import ATTENDED
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.transactions import Transactions
+from quorate.primitives.host.transactions import Transactions, has_steps
 from quorate.primitives.host.unsent import UnsentMarks
-from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_MANY_WAITS, LEVEL_OF_TRANSACTIONS
+from quorate.primitives.levels import (
+    LEVEL_OF_HOLDS,
+    LEVEL_OF_MANY_WAITS,
+    LEVEL_OF_RESERVATIONS,
+    LEVEL_OF_TRANSACTIONS,
+)
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.limits import BATCH_ANSWER_BYTES_MAX, FORMER_ANSWERS_STORED_MAX
 from quorate.primitives.wire.records import (
@@ -91,6 +97,7 @@ class Commands:
     """Deduplicates a group's commands, and passes the new ones to the state machines."""
 
     __slots__ = (
+        "_across",
         "_alive",
         "_answers_stored_max",
         "_draining",
@@ -99,6 +106,7 @@ class Commands:
         "_instances",
         "_older_max",
         "_original",
+        "_reserved",
         "_sessions",
         "_transactions",
         "_unsent",
@@ -112,11 +120,14 @@ class Commands:
         slots: Slots,
         *,
         transactions: Transactions,
+        across: Attempts,
         draining: Draining,
         unsent: UnsentMarks,
         answers_stored_max: int,
     ) -> None:
         self._transactions: Final = transactions
+        self._across: Final = across
+        self._reserved: Final = across.reservations.slots
         self._draining: Final = draining
         self._unsent: Final = unsent
         self._execution: Final = execution
@@ -133,10 +144,10 @@ class Commands:
         is deferred.
 
         Four refusals do not consume the command's sequence number: ``SESSION_LOST``, ``WRONG_SLOT``,
-        ``OUT_OF_ORDER`` (an earlier command is missing) and ``ANSWERS_FULL`` (the deduplication table is
-        full). Even with ``ANSWERS_FULL``, the earlier answers that the command acknowledges are dropped from
-        the table. A retry gets ``FORGOTTEN`` if the command was applied and its answer was dropped in that
-        way.
+        ``OUT_OF_ORDER`` (an earlier command is missing, or its data are reserved) and ``ANSWERS_FULL`` (the
+        deduplication table is full). Even with ``ANSWERS_FULL``, the earlier answers that the command
+        acknowledges are dropped from the table. A retry gets ``FORGOTTEN`` if the command was applied and its
+        answer was dropped in that way.
         """
         (
             session_id,
@@ -176,6 +187,8 @@ class Commands:
             self._sessions.touch(dedup)
         if self._is_full(dedup.held):
             return self._refusal(Code.ANSWERS_FULL)
+        if (self._reserved or type_ == Type.CATALOG) and self._across.blocks(command):
+            return self._refusal(Code.OUT_OF_ORDER)
         target = (slot, primitive, partition)
         if type_ == Type.SESSION:
             code, answer = self._session_op(command, dedup)
@@ -187,7 +200,9 @@ class Commands:
                 code = Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH
                 answer = self._refusal(code)
             elif type_ == Type.CATALOG and op == CatalogOp.TRANSACT and self._has_transactions:
-                code, answer = self._transactions.apply(instance, dedup.session, sequence, body)
+                code, answer = self._transactions.apply(instance, dedup.session, command)
+            elif has_steps(type_, op) and self._execution.context.level >= LEVEL_OF_RESERVATIONS:
+                code, answer = self._across.command(instance, dedup.session, command)
             else:
                 code, answer = self._execution.apply(instance, dedup.session, sequence, op, args, body)
         dedup.last = sequence
@@ -256,6 +271,8 @@ class Commands:
             dedup.acknowledge(acknowledged, exceptions)
             if not dedup.dirty:
                 self._sessions.touch(dedup)
+            if self._reserved and self._across.blocks(batch):
+                return self._refusal(Code.OUT_OF_ORDER)
         target = (slot, primitive, partition)
         instance = self._instances.find(target)
         count, first, context = len(bodies), sequence, self._execution.context

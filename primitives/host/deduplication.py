@@ -171,10 +171,10 @@ class DeduplicationTable:
         self._runs.append(_Run(first, first + count - 1, revision, target))
         self._in_runs += count
 
-    def replace(self, sequence: int, answer: bytes) -> None:
+    def replace(self, sequence: int, answer: bytes, target: Target | None = None) -> None:
         """Replaces a stored answer."""
         self._expand_runs()
-        self._single[sequence] = (answer, None)
+        self._single[sequence] = (answer, target)
         if sequence in self._saved:
             self._saved[sequence] = False
 

@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.across.reservations import Reservations
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.deleting import Deleting
@@ -41,7 +42,7 @@ class Draining:
     """Postpones the deletion of a group's partitions until sessions have released their grants in them, such
     as locks."""
 
-    __slots__ = ("_deleting", "_execution", "_instances", "_sessions", "_tables")
+    __slots__ = ("_deleting", "_execution", "_instances", "_reservations", "_sessions", "_tables")
 
     def __init__(
         self,
@@ -50,7 +51,10 @@ class Draining:
         instances: Instances,
         tables: Tables,
         deleting: Deleting,
+        *,
+        reservations: Reservations,
     ) -> None:
+        self._reservations: Final = reservations
         self._execution: Final = execution
         self._sessions: Final = sessions
         self._instances: Final = instances
@@ -81,6 +85,8 @@ class Draining:
         context = self._execution.context
         changed, context.draining = context.draining, []
         for key in changed:
+            if self._reservations.touch(key):  # The reservation's end comes back here.
+                continue
             instance = self._instances.find(key)
             if instance is not None and self._began_ms(instance) >= 0 and self._keeper(instance) is None:
                 self._deleting.drained(instance)

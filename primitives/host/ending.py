@@ -9,8 +9,10 @@ from __future__ import annotations
 import struct
 from typing import Final
 
+from quorate.primitives.host.across.reservations import Reservations
 from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER
+from quorate.primitives.host.deduplication import DeduplicationTable
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import HostTable, after
@@ -37,7 +39,17 @@ class Ending:
     """Cleans up after ended sessions: passes their grants on to waiting sessions, and removes their stored
     rows."""
 
-    __slots__ = ("_execution", "_instances", "_rows_max", "_sessions", "_slots", "_tables", "_unsent")
+    __slots__ = (
+        "_execution",
+        "_instances",
+        "_reservations",
+        "_rows_max",
+        "_sessions",
+        "_slots",
+        "_tables",
+        "_unsent",
+        "skipped",
+    )
 
     def __init__(
         self,
@@ -49,7 +61,11 @@ class Ending:
         execution: Execution,
         slots: Slots,
         unsent: UnsentMarks,
+        reservations: Reservations,
     ) -> None:
+        self._reservations: Final = reservations
+        self.skipped: Final[dict[int, None]] = {}
+        """The slots in which the last slice has left something, because a transaction has reserved it."""
         self._unsent: Final = unsent
         self._slots: Final = slots
         self._sessions: Final = sessions
@@ -60,15 +76,20 @@ class Ending:
 
     def slice(self, session: Session) -> bool:
         """Does one bounded step of the cleanup after an ended session. Returns whether the cleanup is
-        finished, apart from slots that are frozen for a move to another group. These are skipped until the
-        group serves them again or has given them up."""
+        finished, apart from :attr:`skipped` and from slots that are frozen for a move to another group. These
+        are skipped until the group serves them again or has given them up."""
         left = self._rows_max
+        self.skipped.clear()
         for dedup in list(session.dedups.values()):
             if dedup.slot not in self._slots.epochs:  # Frozen: a change would not reach the target group.
                 continue
             if not dedup.is_loaded:
                 dedup.load_all()
             left = self._holdings(dedup.session, dedup.slot, left - STEP_ROWS)
+            if left > 0 and dedup.slot in self._reservations.slots and self._must_wait(dedup):
+                self.skipped[dedup.slot] = None
+                left += STEP_ROWS  # Otherwise such slots could use up every slice.
+                continue
             if left > 0:
                 left = self._unsent.take_back(dedup, left)
             if left > 0:
@@ -80,6 +101,12 @@ class Ending:
         if not session.dedups:
             self._sessions.remove(session)
         return True
+
+    def _must_wait(self, dedup: DeduplicationTable) -> bool:
+        """The session's own prepared steps may still give it something to hold."""
+        slot = dedup.slot
+        is_preparing = self._reservations.has_session(slot, dedup.session)
+        return is_preparing or slot in self.skipped or self._unsent.has_any(dedup)
 
     def _holdings(self, number: int, slot: int, left: int) -> int:
         """Reports the end of the session ``number`` to each state machine in ``slot`` in which it held
@@ -99,6 +126,9 @@ class Ending:
                 self._tables.begin()
                 # This does not count against the budget, since other replicas may lack this hold.
                 holdings.delete(key)
+                continue
+            if self._reservations.touch((slot, primitive, partition)):
+                self.skipped[slot] = None
                 continue
             done = True
             if instance is not None:

@@ -45,6 +45,8 @@ class HostTimer:
     DRAIN: Final = 8
     IDLE: Final = 9
     SURVEY: Final = 10
+    ATTEMPTS: Final = 11
+    RESUME: Final = 12
 
 
 class Mark:
@@ -95,7 +97,7 @@ def deletion_payload(slot: int, revision: int, partitions: int) -> bytes:
 class HostTable:
     """The numbers of a group's bookkeeping tables, which belong to no primitive. Never renumber.
 
-    The tables 0 to 4 and 11 to 14 describe the whole group, and are stored under the pseudo-slot
+    The tables 0 to 4, 11 to 14 and 22 describe the whole group, and are stored under the pseudo-slot
     ``GROUP_SLOT``. The other tables exist once for each slot, and move with it.
     """
 
@@ -141,6 +143,17 @@ class HostTable:
     feature level 8 on."""
     UNSENT: Final = 17
     """By session number and sequence: a call whose reply no client has got, from level 13 on."""
+    RESERVATION: Final = 18
+    """By attempt: its prepared steps. This table and the following ones exist from level 14 on."""
+    DECISION: Final = 19
+    """By committed attempt: its other slots."""
+    PARKED: Final = 20
+    """By attempt and handle: a due timer that waits for the reservation."""
+    ATTEMPTS: Final = 21
+    """The slot's floor, and whether its timer for attempts is armed. Under ``GROUP_SLOT``: the slots with
+    that timer, and the empty key if there ever was one."""
+    PAUSE: Final = 22
+    """By backup: the revision at which it paused the group's decisions, and the timer that ends the pause."""
 
 
 def timer_slot(row: bytes) -> int:
@@ -151,7 +164,7 @@ def timer_slot(row: bytes) -> int:
     kind = row[TARGET.size]
     if kind in (HostTimer.TRIM, HostTimer.DROP, HostTimer.COMPARE, HostTimer.DRAIN, HostTimer.IDLE):
         at = TARGET.size + 2
-    elif kind == HostTimer.DELETION:
+    elif kind in (HostTimer.DELETION, HostTimer.ATTEMPTS):
         at = TARGET.size + 1
     else:
         return GROUP_SLOT

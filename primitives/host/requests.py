@@ -13,6 +13,7 @@ from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_HOLDS, LEVEL_OF_SETTINGS, LEVEL_OF_TRANSACTIONS
 from quorate.primitives.registry import machines
 from quorate.primitives.replicated.arguments import indefinite
+from quorate.primitives.wire.attempt_records import COMMIT, FINISH, PREPARE
 from quorate.primitives.wire.limits import INT_MAX, PARTITIONS_MAX, REQUEST_BYTES_MAX
 from quorate.primitives.wire.operations import (
     Body,
@@ -158,6 +159,8 @@ _CATALOG: Final = Operations(
             doc="Body: the calls",
             answer="their outcomes. CONDITION: one failed, and none took effect",
         ),
+        CatalogOp.PREPARE: PREPARE,
+        CatalogOp.COMMIT: COMMIT,
     },
     {
         CatalogOp.LOOKUP: Operation(
@@ -189,6 +192,7 @@ _CATALOG: Final = Operations(
             _TYPE,
             answer="a page of names",
         ),
+        CatalogOp.FINISH: FINISH,
     },
     doc="""
     The catalog maps the [names](protocol.md#names) of a slot to primitives. CREATE, DELETE and LOOKUP in a
@@ -288,6 +292,8 @@ def check_level(level: int, type: int, op: int, args: list[Any]) -> None:
     if needed > level:
         if type == Type.CATALOG and op == CatalogOp.TRANSACT:
             what = "a transaction"
+        elif type == Type.CATALOG and op in (CatalogOp.PREPARE, CatalogOp.COMMIT):
+            what = "a transaction across groups"
         elif type == Type.CATALOG and _lies_together(args):
             what = "a name that lies together with others"
         else:

@@ -45,7 +45,17 @@ class Timers:
     group.
     """
 
-    __slots__ = ("_counted_from", "_first", "_first_ms", "_from", "_known", "_table", "_undo", "count")
+    __slots__ = (
+        "_counted_from",
+        "_first",
+        "_first_ms",
+        "_from",
+        "_is_changed",
+        "_known",
+        "_table",
+        "_undo",
+        "count",
+    )
 
     def __init__(self, tables: Tables, count: TimerCount, slot: int = GROUP_SLOT) -> None:
         self._table: Final = tables.host_table(host_prefix(slot, HostTable.TIMER))
@@ -54,6 +64,8 @@ class Timers:
         self._first: bytes | None = None
         self._first_ms = 0
         """The deadline of the earliest timer. It is cached, since the node asks for it in every round."""
+        self._is_changed = False
+        """Whether a timer was added or removed since the last rollback."""
         self._known = False
         """Whether ``_first`` is up to date. If so, ``_first`` is the earliest timer's handle, or None if
         there is no timer."""
@@ -70,7 +82,8 @@ class Timers:
 
     def rollback(self) -> None:
         """Invalidates the cached deadline of the earliest timer, because a command's changes were undone."""
-        self._known = False
+        if self._is_changed:
+            self._known = self._is_changed = False
 
     def arm(self, deadline_ms: int, target: bytes, payload: bytes) -> bytes:
         """Creates a timer and returns its handle, the key by which :meth:`disarm` cancels it. ``target`` is
@@ -112,6 +125,7 @@ class Timers:
         self.take(handle, target + payload)
 
     def _note(self, handle: bytes) -> None:
+        self._is_changed = True
         if self._counted_from and handle < self._counted_from:
             self._counted_from = handle
         if handle < self._from:
@@ -141,6 +155,7 @@ class Timers:
     def disarm(self, handle: bytes) -> None:
         """Removes a timer, if it exists."""
         self._table.delete(handle)
+        self._is_changed = True
         if handle == self._first:
             self._known = False
 

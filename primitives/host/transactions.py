@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import FAILED_TEXT, Execution
 from quorate.primitives.host.instances import Instance, Instances
@@ -18,7 +19,7 @@ from quorate.primitives.levels import LEVEL_OF_FENCING, LEVEL_OF_LARGE_KEY_SPACE
 from quorate.primitives.replicated.machine import OK, Result, RowsExceeded
 from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
-from quorate.primitives.wire.records import BadRecord
+from quorate.primitives.wire.records import BadRecord, Command, Type
 from quorate.primitives.wire.transaction_records import (
     APPLIED,
     FAILURE,
@@ -40,6 +41,25 @@ _TOO_MUCH: Final[Result] = (Code.TOO_LARGE, b"the transaction reads or changes t
 _MALFORMED: Final[Result] = (Code.BAD_REQUEST, b"not a transaction")
 _UNKNOWN: Final[Result] = (Code.BAD_REQUEST, b"unknown operation")
 
+_CACHED_BYTES_MAX: Final = 1 << 16
+_last: Final[list[tuple[bytes, int, list[Part]]]] = [(b"", 0, [])]
+
+
+def has_steps(type: int, op: int) -> bool:
+    """Whether the body of such a command has the steps of a transaction."""
+    return type == Type.CATALOG and CatalogOp.TRANSACT <= op <= CatalogOp.COMMIT
+
+
+def steps_of(op: int, body: bytes) -> list[Part]:
+    """Decodes the body of a command that has steps. Raises BadRecord. Do not change the result: it is cached,
+    since several parts of a node look into one command in a row."""
+    last_body, last_op, parts = _last[0]
+    if body is not last_body or op != last_op:
+        parts = decode_parts(body, op != CatalogOp.TRANSACT)
+        if len(body) <= _CACHED_BYTES_MAX:
+            _last[0] = body, op, parts
+    return parts
+
 
 class Transactions:
     """Executes the transactions of a group."""
@@ -51,24 +71,30 @@ class Transactions:
         self._instances: Final = instances
         self._tables: Final = tables
 
-    def apply(self, catalog: Instance, session: int, sequence: int, body: bytes) -> tuple[int, bytes]:
+    def apply(self, catalog: Instance, session: int, command: Command) -> tuple[int, bytes]:
         """Executes a transaction in the slot of ``catalog``. Returns its code and the encoded answer."""
-        return self._execution.execute(catalog, session, sequence, self._run, catalog, body)
+        steps = catalog, command.op, command.body
+        return self._execution.execute(catalog, session, command.sequence, self.run, *steps)
 
-    def _run(self, context: HostContext, catalog: Instance, body: bytes) -> Result:
+    def run(self, context: HostContext, catalog: Instance, op: int, body: bytes) -> Result:
+        """Runs the steps of the catalog's operation ``op``, and undoes them if one fails."""
         try:
-            parts = decode_parts(body)
+            parts = steps_of(op, body)
         except BadRecord:
             return _MALFORMED
         if context.level < LEVEL_OF_FENCING and parts[0].partition is not None:
             return _MALFORMED
         outcomes = [APPLIED]
         size = rows = 0
+        # The limits held at PREPARE. Other keys and a shorter history may have changed the counts a little.
+        has_limits = op != CatalogOp.FINISH
         for at, part in enumerate(parts):
+            if not has_limits:
+                self._tables.allow(ROWS_MAX)
             code, result = self._call(context, catalog.key[0], part, parts[:at], parts[at + 1 :])
             size += len(result)
             rows += self._tables.renew()
-            if size > REQUEST_BYTES_MAX or rows > ROWS_MAX:
+            if has_limits and (size > REQUEST_BYTES_MAX or rows > ROWS_MAX):
                 code, result = _TOO_MUCH
             if code != Code.OK and (code != Code.CONDITION or part.kind != PartKind.QUERY):
                 self._execution.undo()

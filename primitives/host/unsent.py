@@ -59,6 +59,11 @@ class UnsentMarks:
         identified by its session's deduplication table and its sequence number."""
         return self._table(dedup.slot).get(_KEY.pack(dedup.session, sequence)) is not None
 
+    def has_any(self, dedup: DeduplicationTable) -> bool:
+        """Whether :meth:`has` holds for any call in that table."""
+        start = U64.pack(dedup.session)
+        return next(self._table(dedup.slot).scan(start, after(start)), None) is not None
+
     def apply(self, record: Unsent) -> bytes:
         """Applies a record in which the leader lists calls whose replies it has not sent, for example because
         the client has disconnected. Stores that fact for each call, so that whatever the call obtains, such

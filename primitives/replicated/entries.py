@@ -28,7 +28,7 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.replicated.machine import NO_KEY, Context, View
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.operations import ENTRY_HEADER
 from quorate.primitives.wire.records import U64
@@ -300,6 +300,11 @@ def clear(ctx: Context) -> None:
             ctx.arm(0, _DROP)
         ctx.table(META).put(b"", _META.pack(incarnation + 1, 0, 1))
         ctx.emit(EventKind.CLEARED, b"")
+
+
+def timer_key(payload: bytes) -> bytes:
+    """The key of the entry that a timer expires; see ``Machine.timer_key``."""
+    return payload[len(_EXPIRE) + 8 :] if payload[:1] == _EXPIRE else NO_KEY
 
 
 def timer(ctx: Context, payload: bytes) -> None:

@@ -36,7 +36,6 @@ _OUTCOME: Final = struct.Struct(">QBI")
 _PARTITION: Final = struct.Struct(">HH")
 _HAS_PARTITION: Final = 128
 """Added to a part's kind or an outcome's code: a partition follows the header."""
-_KIND_AT: Final = 10
 
 
 class PartKind:
@@ -49,7 +48,7 @@ class PartKind:
 
 
 class Partition(NamedTuple):
-    """The partition that all calls of a transaction use."""
+    """The partition that a call uses."""
 
     home: int
     """The slot in its primitive's id."""
@@ -92,11 +91,6 @@ def primitive_of(transaction: Command, part: Part) -> PrimitiveId:
     return target_of(transaction.slot, part.created, part.partition)[1]
 
 
-def names_partition(body: bytes) -> bool:
-    """Whether an encoded transaction is for a partition. The body may be invalid."""
-    return len(body) > _KIND_AT and body[_KIND_AT] >= _HAS_PARTITION
-
-
 def encode_parts(parts: Sequence[Part]) -> bytes:
     """Encodes the body of a transaction. Raises TooLarge."""
     pieces: list[bytes] = []
@@ -118,8 +112,9 @@ def encode_parts(parts: Sequence[Part]) -> bytes:
     return body
 
 
-def decode_parts(body: bytes) -> list[Part]:
-    """Decodes the body of a transaction. Raises BadRecord."""
+def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
+    """Decodes the body of a transaction. Unless it ``may_mix``, a partition must be that of all calls. Raises
+    BadRecord."""
     parts: list[Part] = []
     at = arguments = 0
     while at < len(body):
@@ -139,7 +134,8 @@ def decode_parts(body: bytes) -> list[Part]:
         arguments += args_bytes
         if at > len(body) or kind > PartKind.GRANT or not created:
             raise BadRecord(f"call {len(parts) + 1} is cut short, or has no valid kind or primitive")
-        if parts and (partition != parts[0].partition or (partition and created != parts[0].created)):
+        first = parts[0] if parts and not may_mix else None
+        if first is not None and (partition != first.partition or (partition and created != first.created)):
             raise BadRecord(f"call {len(parts) + 1} is for another partition than call 1")
         if args_bytes > ARGUMENT_BYTES_MAX or arguments > ENVELOPE_BYTES_MAX:
             raise BadRecord(f"call {len(parts) + 1} has too many bytes of arguments")
@@ -206,9 +202,15 @@ def operation_of(described: Operations, part: Part) -> Operation | None:
     return (described.queries if part.kind == PartKind.QUERY else described.commands).get(part.op)
 
 
+def is_beside(part: Part, other: Part) -> bool:
+    """Whether two calls are for the same partition. Primitives of different slots may have equal
+    revisions."""
+    return part.created == other.created and part.partition == other.partition
+
+
 def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
     """Whether one of the other calls may change the primitive of this one."""
-    return any(other.created == part.created and other.kind != PartKind.QUERY for other in others)
+    return any(is_beside(part, other) and other.kind != PartKind.QUERY for other in others)
 
 
 def obstacle(described: Operations, part: Part, earlier: Sequence[Part]) -> str:
@@ -223,7 +225,7 @@ def obstacle(described: Operations, part: Part, earlier: Sequence[Part]) -> str:
         return "it may wait, and a transaction takes effect at one moment"
     if described.is_once(part.op):
         for other in earlier:
-            if other.created == part.created and other.kind != PartKind.QUERY and described.is_once(other.op):
+            if is_beside(part, other) and other.kind != PartKind.QUERY and described.is_once(other.op):
                 return (
                     "an earlier call changes the same primitive, which makes a token or a version of the "
                     "revision, and a transaction has only one"

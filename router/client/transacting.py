@@ -27,30 +27,51 @@ class Transacting:
         raise NotImplementedError
 
     @overload
-    async def transact(self, a: Step[A], /) -> tuple[A]: ...
+    async def transact(self, a: Step[A], /, *, across_groups: bool = False) -> tuple[A]: ...
     @overload
-    async def transact(self, a: Step[A], b: Step[B], /) -> tuple[A, B]: ...
-    @overload
-    async def transact(self, a: Step[A], b: Step[B], c: Step[C], /) -> tuple[A, B, C]: ...
-    @overload
-    async def transact(self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], /) -> tuple[A, B, C, D]: ...
+    async def transact(self, a: Step[A], b: Step[B], /, *, across_groups: bool = False) -> tuple[A, B]: ...
     @overload
     async def transact(
-        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], /
+        self, a: Step[A], b: Step[B], c: Step[C], /, *, across_groups: bool = False
+    ) -> tuple[A, B, C]: ...
+    @overload
+    async def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], /, *, across_groups: bool = False
+    ) -> tuple[A, B, C, D]: ...
+    @overload
+    async def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], /, *, across_groups: bool = False
     ) -> tuple[A, B, C, D, E]: ...
     @overload
     async def transact(
-        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], f: Step[F], /
+        self,
+        a: Step[A],
+        b: Step[B],
+        c: Step[C],
+        d: Step[D],
+        e: Step[E],
+        f: Step[F],
+        /,
+        *,
+        across_groups: bool = False,
     ) -> tuple[A, B, C, D, E, F]: ...
     @overload
-    async def transact(self, *steps: Step[Any] | tuple[Any, ...]) -> tuple[Any, ...]: ...
-    async def transact(self, *steps: Step[Any] | tuple[Any, ...]) -> tuple[Any, ...]:
+    async def transact(
+        self, *steps: Step[Any] | tuple[Any, ...], across_groups: bool = False
+    ) -> tuple[Any, ...]: ...
+    async def transact(
+        self, *steps: Step[Any] | tuple[Any, ...], across_groups: bool = False
+    ) -> tuple[Any, ...]:
         """Makes up to 64 calls at one moment, all of them or none, and returns the result of each.
 
         A step is ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. Its
         method belongs to a handle, a task or a grant, and must not wait for other clients. All primitives
         have the same key of :meth:`Client.together`, or all steps use one primitive. If that has partitions,
         all steps name the same single key, which needs feature level 13.
+
+        With ``across_groups=True`` (beta), the steps may use any primitives of one namespace, and any keys. A
+        step on a primitive with partitions names one key. That takes a round trip for each slot and one more,
+        and needs feature level 14. Each slot then has its own revision and events.
 
         A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 
@@ -77,7 +98,7 @@ class Transacting:
         to about 4,000 values. Beyond that, no step takes effect. The same holds if a key space's own
         ``transact`` looks at more than 3,000 entries: call it by itself then.
         """
-        return await _transaction()(self._sender(), steps).run()
+        return await _transaction()(self._sender(), steps, across_groups=across_groups).run()
 
 
 @cache

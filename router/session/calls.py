@@ -91,6 +91,7 @@ class Call:
         "answer",
         "answered",
         "args",
+        "attempt",
         "batch_size",
         "body",
         "carry_on",
@@ -110,6 +111,7 @@ class Call:
         "name",
         "op",
         "order",
+        "owner",
         "partition",
         "primitive",
         "queue",
@@ -128,7 +130,6 @@ class Call:
         "token",
         "trace",
         "type",
-        "watch",
         "withdrawal",
         "withdraws",
     )
@@ -155,8 +156,11 @@ class Call:
         """Namespace and name, for a user's call to the catalog. Such a call has no ``ref``."""
         self.entry: Any = None
         """For the session's own request to the catalog: the ``NameEntry`` of the name that it resolves."""
-        self.watch: Any = None
-        """The watch for which this call resolves a name; None for other calls."""
+        self.owner: Any = None
+        """The watch or the ``Attempt`` that has started this call, and gets its outcome; None for a
+        user's."""
+        self.attempt: Any = None
+        """The ``Attempt`` that this call stands for, if it is a transaction across groups."""
         self.serial = 0
         """Increases with each call that the client starts."""
         self.order = 0

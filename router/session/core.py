@@ -22,9 +22,11 @@ from quorate.primitives.errors import (
 )
 from quorate.primitives.handles.handle import LINEARIZABLE, Causal, LeaseState, ReadLevel, Stale, check_read
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.wire.attempt_records import Share
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, Answer, Read, SessionOp, Type
+from quorate.router.session.attempts import Attempt
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, ReplicaRead, SessionContext, error_of
 from quorate.router.session.catalog import CatalogRequests
 from quorate.router.session.cluster import ClusterUpdates
@@ -137,6 +139,7 @@ class SessionCore:
         longer after each repetition."""
         self.delivered: Callable[[int], int] | None = None
         """Set by the driver: how many bytes of a connection its node has acknowledged; 0 if unknown."""
+        self._attempts = 0
         self._closing = False
         self._last_map: Call | None = None
         """The last request for the shard map, when the client closes."""
@@ -205,6 +208,15 @@ class SessionCore:
         call.create, call.token = create, token
         return self._dispatcher.start(now_ms, call)
 
+    def attempt(self, now_ms: int, shares: list[Share]) -> Attempt:
+        """Starts an attempt at a transaction across groups. Raises like :meth:`command`."""
+        if self.shard_map is None:
+            raise InvariantViolation("names were resolved without a shard map")
+        self._attempts += 1
+        attempt = Attempt(self._dispatcher, shares, self.withdraw)
+        attempt.start(now_ms, self._attempts, self.shard_map.group(shares[-1].slot))
+        return attempt
+
     def follow_up(self, now_ms: int, call: Call) -> Call:
         """Starts a no-op command that is routed to the same partition as the command ``call``, and is applied
         after it."""
@@ -221,6 +233,8 @@ class SessionCore:
             return None
         call.done = True
         self._dispatcher.forget(call)
+        if isinstance(call.attempt, Attempt):
+            return call.attempt.cancel(now_ms)
         if call.kind == CallKind.STATUS:
             self.node_requests.cancel(call)
             return None
@@ -247,6 +261,8 @@ class SessionCore:
         """Reports that the caller has received the outcome of a call that may grant something, such as a
         lock. Until now the group had to keep its stored answer, so that the grant could be given back if the
         caller was cancelled. From now on the group may drop that answer."""
+        if isinstance(call.attempt, Attempt):
+            call.attempt.collect()
         group = self.groups.get(GroupId(call.group))
         if group is not None:
             group.collect(call)
@@ -255,6 +271,8 @@ class SessionCore:
         """Gives back what ``call`` was granted, such as a lock, because its caller was cancelled after the
         answer had arrived but before seeing it. Returns the command that releases the grant, or None if there
         is nothing to release."""
+        if isinstance(call.attempt, Attempt):
+            return call.attempt.withdraw()
         group = self.groups.get(GroupId(call.group))
         if call.withdrawal is not None or group is None:
             return call.withdrawal
@@ -339,6 +357,8 @@ class SessionCore:
     def is_granted(self, now_ms: int, call: Call) -> bool:
         """Whether the client still has the grant, such as a lock, that ``call`` won: the lease under which it
         was granted is still valid."""
+        if isinstance(call.attempt, Attempt):
+            return all(self.is_granted(now_ms, one) for one in call.attempt.grants)
         lease = self.slot_lease(call.slot)
         if lease is None or not lease.clock.is_alive(now_ms):
             return False
@@ -622,7 +642,8 @@ class SessionCore:
             self._end_registrations()
         if self._dirty:
             self._flush(now_ms)
-            self._settle(now_ms)
+            while self._settle(now_ms):
+                self._flush(now_ms)
         watches.send(now_ms)
         self.node_requests.send(now_ms)
         frames, close, dial = connections.take()
@@ -643,14 +664,23 @@ class SessionCore:
         self._flush(now_ms)
         return self._connections.take_frames()
 
-    def _settle(self, now_ms: int) -> None:
+    def _settle(self, now_ms: int) -> bool:
+        """Passes on the outcomes of calls. Returns whether an attempt went on, and may have more to send."""
         self._dispatcher.settle(now_ms)
         if self._dispatcher.resolver.found:
             self.watches.found(now_ms)
             self._dispatcher.settle(now_ms)
         resolved, self._dispatcher.resolved = self._dispatcher.resolved, []
+        went_on = False
         for call in resolved:
-            self.watches.resolved(now_ms, call)
+            if isinstance(call.owner, Attempt):
+                call.owner.go_on(now_ms, call)
+                went_on = True
+            else:
+                self.watches.resolved(now_ms, call)
+        if went_on:
+            self._settle(now_ms)
+        return went_on
 
     def _reset_timeouts(self, now_ms: int) -> None:
         """Restarts all timeouts. The process was paused, so answers may have arrived that it has not read

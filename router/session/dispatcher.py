@@ -49,7 +49,7 @@ class Dispatcher:
         self.finished: list[Call] = []
         """Users' calls that have an outcome."""
         self.resolved: list[Call] = []
-        """The finished name lookups that were started for watches."""
+        """The finished calls that watches and attempts have started."""
         self.has_new_commands = False
         """Whether a command was started since the core cleared this."""
         self.follows_another = False
@@ -226,7 +226,7 @@ class Dispatcher:
                     self.route(now_ms, self.resolver.resolve_again(call))
                 else:
                     self.forget(call)
-                    (self.finished if call.watch is None else self.resolved).append(call)
+                    (self.finished if call.owner is None else self.resolved).append(call)
             if self.resolver.held:
                 self.route(now_ms, self.resolver.release_held())
 

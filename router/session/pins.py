@@ -46,5 +46,5 @@ def pins_lease(call: Call, answer: Answer) -> bool:
 def _may_bind(call: Call) -> bool:
     """Whether a deferred command may bind an entry of a map to the session."""
     if call.type == Type.CATALOG:
-        return call.op == CatalogOp.TRANSACT
+        return call.op in (CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT)
     return call.type in (_MAP, _SORTED_MAP) and call.op != _LOCK_KEY

@@ -252,7 +252,7 @@ class Watches:
         except Overloaded:
             self._resolve_later(now_ms, watch)
             return
-        call.watch = watch
+        call.owner = watch
         self._dispatcher.start(now_ms, call)
 
     def _resolve_later(self, now_ms: int, watch: SessionWatch) -> None:
@@ -262,7 +262,7 @@ class Watches:
         self._connections.wake_by(now_ms, watch.retry_ms)
 
     def resolved(self, now_ms: int, call: Call) -> None:
-        watch: SessionWatch = call.watch
+        watch: SessionWatch = call.owner
         if watch.is_ended:
             return
         watch.resolving = False

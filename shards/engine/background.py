@@ -18,6 +18,7 @@ from typing import Final
 from quorate.shards.engine.balancing.balancer import Balancer
 from quorate.shards.engine.balancing.growth import Growth
 from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.jobs.attempts import AttemptEndings
 from quorate.shards.engine.jobs.deletions import Deletions
 from quorate.shards.engine.jobs.leader_balancer import LeaderBalancer
 from quorate.shards.engine.jobs.level_checks import LevelChecks
@@ -39,6 +40,7 @@ class Jobs:
     ) -> None:
         self.lookups: Final = PartitionLookups(context, send)
         self.deletions: Final = Deletions(context, send)
+        self.attempts: Final = AttemptEndings(context, send)
         self.digests: Final = Comparisons(context, send)
         self.level_checks: Final = LevelChecks(context, send)
         self.members: Final = MemberChanges(context, send)
@@ -59,6 +61,7 @@ class Jobs:
             NodePart.LOOKUPS: self.lookups.answered,
             NodePart.OPENINGS: self.lookups.answered,
             NodePart.DELETIONS: self.deletions.answered,
+            NodePart.ATTEMPTS: self.attempts.answered,
             NodePart.COMPARISONS: self.digests.answered,
             NodePart.LEVELS: self.level_checks.answered,
             NodePart.MOVES: self.moves.answered,

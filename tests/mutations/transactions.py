@@ -27,7 +27,7 @@ ALL_OR_NONE = "all steps take effect, or none"
 
 def _keep(patch: Patch, name: str) -> None:
     """Lets a list of the context outlive a failed transaction."""
-    run, call = Transactions._run, Transactions._call
+    run, call = Transactions.run, Transactions._call
     kept: list[Any] = []
 
     def noting(self: Transactions, context: HostContext, *rest: Any) -> Result:
@@ -35,15 +35,15 @@ def _keep(patch: Patch, name: str) -> None:
         kept[:] = getattr(context, name)
         return result
 
-    def leaking(self: Transactions, context: HostContext, catalog: Instance, body: bytes) -> Result:
+    def leaking(self: Transactions, context: HostContext, catalog: Instance, op: int, body: bytes) -> Result:
         kept.clear()
-        code, result = run(self, context, catalog, body)
+        code, result = run(self, context, catalog, op, body)
         if code == Code.CONDITION:
             getattr(context, name).extend(kept)
         return code, result
 
     patch.setattr(Transactions, "_call", noting)
-    patch.setattr(Transactions, "_run", leaking)
+    patch.setattr(Transactions, "run", leaking)
 
 
 @mutation(
@@ -53,17 +53,17 @@ def _keep(patch: Patch, name: str) -> None:
     suites=SUITES,
 )
 def _not_undone(patch: Patch) -> None:
-    run = Transactions._run
+    run = Transactions.run
 
-    def partly(self: Transactions, context: HostContext, catalog: Instance, body: bytes) -> Result:
+    def partly(self: Transactions, context: HostContext, catalog: Instance, op: int, body: bytes) -> Result:
         undo = Execution.undo
         Execution.undo = lambda self: None  # type: ignore[method-assign]  # only inside a transaction
         try:
-            return run(self, context, catalog, body)
+            return run(self, context, catalog, op, body)
         finally:
             Execution.undo = undo  # type: ignore[method-assign]
 
-    patch.setattr(Transactions, "_run", partly)
+    patch.setattr(Transactions, "run", partly)
 
 
 @mutation(
@@ -82,7 +82,7 @@ def _takes_effect_again(patch: Patch) -> None:
         if is_repeated and command.type == Type.CATALOG and command.op == CatalogOp.TRANSACT:
             catalog = self._instances.find((command.slot, command.primitive, command.partition))
             if dedup is not None and catalog is not None and self._epochs.get(command.slot) == command.epoch:
-                self._transactions.apply(catalog, dedup.session, command.sequence, command.body)
+                self._transactions.apply(catalog, dedup.session, command)
         return apply(self, command)
 
     patch.setattr(Commands, "apply", again)
@@ -132,22 +132,24 @@ def _unmet_condition(patch: Patch) -> None:
     suites=SUITES,
 )
 def _reads_the_former_state(patch: Patch) -> None:
-    run, call = Transactions._run, Transactions._call
+    run, call = Transactions.run, Transactions._call
     former: dict[int, Result] = {}
 
-    def reading_first(self: Transactions, context: HostContext, catalog: Instance, body: bytes) -> Result:
+    def reading_first(
+        self: Transactions, context: HostContext, catalog: Instance, op: int, body: bytes
+    ) -> Result:
         former.clear()
-        for at, part in enumerate(decode_parts(body)):
+        for at, part in enumerate(decode_parts(body, True)):
             if part.kind == PartKind.QUERY:
                 former[at] = call(self, context, catalog.key[0], part, [], [])
-        return run(self, context, catalog, body)
+        return run(self, context, catalog, op, body)
 
     def stale(
         self: Transactions, context: HostContext, slot: int, part: Part, before: list[Part], later: list[Part]
     ) -> Result:
         return former.get(len(before)) or call(self, context, slot, part, before, later)
 
-    patch.setattr(Transactions, "_run", reading_first)
+    patch.setattr(Transactions, "run", reading_first)
     patch.setattr(Transactions, "_call", stale)
 
 

@@ -12,6 +12,7 @@ from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import Cancellable, ReadLevel
 from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.watch import BUFFER_BYTES, StreamEvent, WatchPort
+from quorate.primitives.wire.attempt_records import Share
 from quorate.primitives.wire.ids import SlotId
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer
@@ -177,6 +178,19 @@ class SimPort:
         pause = Future()
         call = self._owner.core.catalog.transact(self._owner.now_ms(), slot, body, grants=grants, token=pause)
         return await self._answer(call, pause)
+
+    async def send_shares(self, shares: list[Share], pause_s: float) -> list[Answer]:
+        core, pause = self._owner.core, Future()
+        attempt = core.attempt(self._owner.now_ms(), shares)
+        attempt.call.token = pause
+        try:
+            await self._answer(attempt.call, pause)
+        except BaseException:
+            core.withdraw(attempt.call)
+            self._owner.touch()
+            raise
+        core.collect(attempt.call)
+        return attempt.answers
 
     def forget(self, ref: Reference) -> None:
         self._owner.core.catalog.forget(ref)

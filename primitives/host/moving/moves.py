@@ -39,6 +39,7 @@ from collections.abc import Container, Iterator
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.host.across.attempts import Attempts
 from quorate.primitives.host.catalog import NAMES, decode_found, listed_row
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.history import Histories
@@ -71,7 +72,7 @@ from quorate.primitives.host.sessions import (
 )
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.host.tables import Rows, Sink, Tables
-from quorate.primitives.levels import LEVEL_OF_HOLDS
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_RESERVATIONS
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
 from quorate.primitives.wire.position import REVISION_GAP
 from quorate.primitives.wire.records import (
@@ -116,6 +117,7 @@ class Moves:
     """Applies the steps by which slots move into or out of this group."""
 
     __slots__ = (
+        "_across",
         "_arrived",
         "_claims",
         "_context",
@@ -142,7 +144,9 @@ class Moves:
         histories: Histories,
         context: HostContext,
         arrived: list[SessionInfo],
+        across: Attempts,
     ) -> None:
+        self._across: Final = across
         self._rows: Final = rows
         self._tables: Final = tables
         self._slots: Final = slots
@@ -310,6 +314,8 @@ class Moves:
         for slot, epoch in incoming.slots.items():
             slots.add(slot, epoch, times[slot] - context.group_time_ms, since)
             self._list_names(slot)
+        if level >= LEVEL_OF_RESERVATIONS:
+            self._across.arrived(incoming.slots)
         for key, row in inherited:  # Each arriving session needs a new revision as its session number.
             context.revision += 1  # type: ignore[assignment]  # avoids a call of Revision
             self._inherit(row, U64.unpack(key[-U64.size :])[0] in ended)
@@ -409,6 +415,7 @@ class Moves:
                 listed.delete(name)
             self._staged.drop_prefix(U16.pack(slot))
         self._sessions.leave(present.slots, record.number)
+        self._across.left(present.slots)
         self._slots.release(record.move)
         self._slots.version += 1
         self._exports[:] = [export for export in self._exports if export.move != record.move]

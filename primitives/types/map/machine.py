@@ -21,7 +21,7 @@ from quorate.primitives.replicated.arguments import (
     within,
 )
 from quorate.primitives.replicated.entries import claim, encode_entry, find, meta_of, place, value_of, write
-from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.machine import ALL_KEYS, OK, Context, Machine, Result, View
 from quorate.primitives.types.lock.machine import Locks
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.integers import decode_integer, encode_integer
@@ -390,6 +390,18 @@ _WITH_LIFETIME: Final[dict[int, Operation]] = {
 """They are no further arguments of the older commands: only for an unknown command does an older node answer
 so that the client can ask for an upgrade."""
 
+_FIRST: Final = slice(1)
+_COMMAND_KEYS: Final[dict[int, slice]] = {
+    **{op: _FIRST for op in (Op.PUT, *_COMMANDS, *_WITH_LIFETIME) if op != Op.CLEAR},
+    Op.PUT_MANY: slice(1, None, 2),
+    Op.PUT_MANY_FOR: slice(2, None, 2),
+}
+_QUERY_KEYS: Final[dict[int, slice]] = {
+    **dict.fromkeys((QueryOp.GET, QueryOp.CONTAINS, QueryOp.HOLDER, QueryOp.WAITING, QueryOp.TTL), _FIRST),
+    QueryOp.GET_MANY: slice(None),
+}
+"""Where the keys are among the arguments. Other operations concern the whole partition."""
+
 
 def _with_lifetime(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
     operation = _WITH_LIFETIME.get(op)
@@ -644,6 +656,15 @@ class MapMachine(Machine):
     def claims(self, view: View) -> Iterator[Claim]:
         """The holders of the keys' locks, and those that wait."""
         return _LOCKS.claims(view)
+
+    def keys(self, op: int, args: list[Any], is_query: bool) -> list[bytes]:
+        """A key stands for its entry and its lock."""
+        where = (_QUERY_KEYS if is_query else _COMMAND_KEYS).get(op)
+        return [ALL_KEYS] if where is None else [key for key in args[where] if type(key) is bytes]
+
+    def timer_key(self, payload: bytes) -> bytes:
+        """The key whose entry expires, or whose lock passes on."""
+        return payload[1:] if payload[:1] == _LOCK_TIMER else entries.timer_key(payload)
 
     def timer(self, ctx: Context, payload: bytes) -> None:
         """Expires an entry, removes a slice of rows, or continues to pass on a lock."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.types.etcd.machine import EtcdMachine, Op
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE
 from quorate.primitives.wire.records import (
@@ -17,11 +17,10 @@ from quorate.primitives.wire.records import (
     TYPE_AT,
     BadRecord,
     Kind,
-    Type,
     decode_batch,
     decode_command,
 )
-from quorate.primitives.wire.transaction_records import PartKind, decode_parts, primitive_of
+from quorate.primitives.wire.transaction_records import PartKind, primitive_of
 from quorate.shards.engine.access.audit import Audit, Caller, Outcome
 
 ETCD: Final[int] = EtcdMachine.TYPE
@@ -51,7 +50,7 @@ def is_for_alarms(record: bytes) -> bool:
     if len(record) <= OPERATION_AT:
         return False
     type_, op = record[TYPE_AT], record[OPERATION_AT]
-    if type_ == Type.CATALOG and op == CatalogOp.TRANSACT:
+    if has_steps(type_, op):
         return _IN_A_CALL in record and bool(_changes(record))
     return type_ == ETCD and op == ALARM and bool(_changes(record))
 
@@ -73,7 +72,7 @@ def _changes(record: bytes) -> list[AlarmChange]:
             return [AlarmChange(command.primitive.to_bytes(), command.args)]
         return [
             AlarmChange(primitive_of(command, part).to_bytes(), part.args)
-            for part in decode_parts(command.body)
+            for part in steps_of(command.op, command.body)
             if part.type == ETCD and part.op == ALARM and part.kind != PartKind.QUERY
         ]
     except BadRecord:

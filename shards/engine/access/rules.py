@@ -20,6 +20,7 @@ from quorate.primitives.host.catalog import (
     lookup_query,
 )
 from quorate.primitives.host.requests import NAMES, command, query
+from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.replicated.arguments import indefinite
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
 from quorate.primitives.wire.operations import Refused
@@ -47,7 +48,7 @@ from quorate.primitives.wire.records import (
     encode_query,
 )
 from quorate.primitives.wire.together import shown_name
-from quorate.primitives.wire.transaction_records import PartKind, decode_parts, primitive_of
+from quorate.primitives.wire.transaction_records import PartKind, primitive_of
 from quorate.shards.engine.access.alarms import ALARM, ETCD, alarm_changes
 from quorate.shards.engine.access.decisions import (
     Allow,
@@ -122,6 +123,8 @@ class Rules:
         id, type_, op = record[QUERY_ID_AT:QUERY_ID_END], record[QUERY_TYPE_AT], record[QUERY_OPERATION_AT]
         if type_ != Type.CATALOG:
             return self._primitive(id, right_needed(type_, op, True), (type_, op, True))
+        if op == CatalogOp.FINISH:  # The steps were checked at PREPARE, and the attempt's id is a secret.
+            return _ALLOW
         try:
             request = decode_query(record)
         except BadRecord:
@@ -144,7 +147,7 @@ class Rules:
             request = decode_command(record)
         except BadRecord:
             return _MALFORMED
-        return self._transaction(request) if op == CatalogOp.TRANSACT else self._name_command(request)
+        return self._transaction(request) if has_steps(type_, op) else self._name_command(request)
 
     # --- Requests that give a primitive's id --------------------------------------------------------
 
@@ -200,7 +203,7 @@ class Rules:
     def _transaction(self, request: Command) -> Decision:
         """Checks each call of a transaction, up to the first call that is denied or needs a lookup."""
         try:
-            parts = decode_parts(request.body)
+            parts = steps_of(request.op, request.body)
         except BadRecord:
             return _MALFORMED
         for part in parts:

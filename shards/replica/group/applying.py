@@ -29,6 +29,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.raftgroup.membership import BadMembership, decode_membership
 from quorate.raftgroup.types import Entry, EntryKind, Index, LogReader, Membership, Term
+from quorate.shards.replica.group.conflicts import Conflicts
 from quorate.shards.replica.group.hashing import HashJob
 from quorate.shards.replica.group.leases import LeaderLeases
 from quorate.shards.replica.group.proposals import Waiters
@@ -94,6 +95,7 @@ class Applying:
         "applied_bytes",
         "asks_level",
         "changes",
+        "conflicts",
         "firing",
         "flushed_bytes",
         "has_moved",
@@ -125,6 +127,7 @@ class Applying:
         self._sure_until = Index(0)
         """The last entry that may be applied without checking the cluster's feature level again."""
         self.waiters: Final = Waiters()
+        self.conflicts: Final = Conflicts()
         self.undelivered: Final = Undelivered()
         self.applied: Index = stored.applied
         self.applied_bytes = 0
@@ -231,6 +234,11 @@ class Applying:
     def has_deletions(self) -> bool:
         """Whether the group has begun to delete primitives, and has not finished."""
         return self.opened is not None and bool(self.opened.deletions)
+
+    @property
+    def has_attempts(self) -> bool:
+        """Whether the timer of a slot with transactions across groups has ticked."""
+        return self.opened is not None and bool(self.opened.across.due)
 
     @property
     def has_comparisons(self) -> bool:
@@ -369,6 +377,8 @@ class Applying:
                     self.waiters.add_deferred(self.applier.session_table.registration(record), record, origin)
                 if type(record) is not Command:
                     self._applied_own(record, answer, now_ms)
+        if self.conflicts.lines:
+            self.conflicts.applied(None if proposed is None else proposed.records)
         if applied.deferred or applied.ended:
             self._resolve(applied, outbox, is_own=proposed is not None)
         # This comes after ``_resolve``, because one entry may both take a queue element for a command and

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.types.map import machine as mapops
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.types.map.machine_writes import written_before
@@ -35,7 +35,7 @@ from quorate.primitives.wire.records import (
     Type,
     decode_record,
 )
-from quorate.primitives.wire.transaction_records import Part, PartKind, as_command, decode_parts, encode_parts
+from quorate.primitives.wire.transaction_records import Part, PartKind, as_command, encode_parts, is_beside
 from quorate.shards.replica.group.admission import ENTRY_AT
 
 COMPARED_BYTES_A_ROUND: Final = 128 << 10
@@ -82,10 +82,10 @@ def must_compare(asked: Command | CommandBatch) -> bool:
 def _parts_of(asked: Command | CommandBatch) -> list[Part]:
     """Decodes the steps of a transaction. Returns an empty list if the catalog command ``asked`` is no
     transaction, or is malformed."""
-    if not isinstance(asked, Command) or asked.op != CatalogOp.TRANSACT:
+    if not isinstance(asked, Command) or not has_steps(asked.type, asked.op):
         return []
     try:
-        return decode_parts(asked.body)
+        return steps_of(asked.op, asked.body)
     except BadRecord:
         # The command's sequence number is used up, so the group answers without reading the body.
         return []
@@ -135,10 +135,10 @@ class ExpectedValues:
         """Returns the body to log for the transaction ``asked``. If a step, such as compare-and-set, expects
         a value that equals the stored value but is encoded differently, the step gets the stored bytes, so
         that the bytewise comparison succeeds."""
-        parts = _parts_of(asked)
+        parts = list(_parts_of(asked))
         for at, part in enumerate(parts):
             if _expects(part):
-                earlier = [other for other in parts[:at] if other.created == part.created]
+                earlier = [other for other in parts[:at] if is_beside(part, other)]
                 command, written = as_command(asked, part), written_before(part, earlier)
                 parts[at] = part._replace(body=self._stored(command, part.args, part.body, written))
         body = encode_parts(parts)

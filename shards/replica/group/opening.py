@@ -13,10 +13,10 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.wire.ids import SLOTS, PrimitiveId
 from quorate.primitives.wire.records import Command, CommandBatch, Query, Type
-from quorate.primitives.wire.transaction_records import as_command, decode_parts, names_partition
+from quorate.primitives.wire.transaction_records import as_command
 from quorate.shards.replica.group.held import drop_ended
 from quorate.shards.replica.interfaces.requests import Origin
 
@@ -36,16 +36,6 @@ class PartitionLookup(NamedTuple):
     asked: int
     """This group's revision when the lookup began. The partition is not opened if a deletion was logged after
     this revision."""
-
-
-def addressed(asked: Command | CommandBatch | Query) -> Command | CommandBatch | Query:
-    """Returns the call whose primitive and partition must be open in this group before the request ``asked``
-    can run. For a transaction on a partitioned primitive, that is its first step; otherwise it is the request
-    itself. Raises ``BadRecord`` if the transaction is malformed."""
-    is_transaction = asked.type == Type.CATALOG and asked.op == CatalogOp.TRANSACT
-    if is_transaction and isinstance(asked, Command) and names_partition(asked.body):
-        return as_command(asked, decode_parts(asked.body)[0])
-    return asked
 
 
 class Openings:
@@ -76,12 +66,23 @@ class Openings:
         """Whether the request ``asked`` must wait for a catalog lookup, because this group has no state for
         its partition yet and does not know the partition to be deleted."""
         if asked.type <= Type.SYSTEM:
-            asked = addressed(asked)
-            if asked.type <= Type.SYSTEM:
-                return False
+            return self.addressed(applier, asked) is not asked
         if applier.knows(asked.slot, asked.primitive, asked.partition):
             return False
         return not self.is_gone(asked.slot, asked.primitive, asked.partition)
+
+    def addressed(
+        self, applier: Applier, asked: Command | CommandBatch | Query
+    ) -> Command | CommandBatch | Query:
+        """Returns the first step of a transaction whose partition must be opened; otherwise the request
+        itself. Raises ``BadRecord`` if the transaction is malformed."""
+        if isinstance(asked, Command) and has_steps(asked.type, asked.op):
+            for part in steps_of(asked.op, asked.body):
+                if part.partition is not None and part.type > Type.SYSTEM:
+                    step = as_command(asked, part)
+                    if self.are_needed(applier, step):
+                        return step
+        return asked
 
     def park(self, slot: int, origin: Origin, data: bytes) -> bool:
         """Queues the encoded request ``data`` until the group has opened a partition in ``slot`` that it uses

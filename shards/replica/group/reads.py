@@ -11,6 +11,7 @@ from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.records import Query, encode_answer, encode_query
 from quorate.raftgroup.ordering import Ordering
 from quorate.shards.replica.group.applying import Applying
+from quorate.shards.replica.group.conflicts import Request
 from quorate.shards.replica.group.follower_reads import AHEAD, UNPROVEN, FollowerReads, ReadDecision
 from quorate.shards.replica.group.held import HeldRequests
 from quorate.shards.replica.group.leadership import Leadership
@@ -158,6 +159,8 @@ class Reads:
                 outbox.answer(origin, AHEAD)
             elif slot == GROUP_SLOT and applier.slots.frozen:
                 self._listings.append(asked)
+            elif applier.reserved and self._waits_for_reservation(origin, query, outbox):
+                continue
             elif outbox.congestion.congested and outbox.congestion.blocks(origin):
                 left -= READ_COST_BYTES
                 outbox.congestion.defer(origin, self._group, encode_query(query))
@@ -171,6 +174,14 @@ class Reads:
                     outbox.answer(origin, answer)
                     outbox.counts.answered(self._group, origin, query, answer, arrived_us)
                     self.answered_as_leader += 1
+
+    def _waits_for_reservation(self, origin: Origin, query: Query, outbox: Outbox) -> bool:
+        """Reserved data may be out of date, since their transaction may be committed."""
+        applier = self._applier
+        if query.read or query.slot not in applier.reserved:
+            return False
+        request = Request(applier, origin, encode_query(query), query)
+        return not self._applying.conflicts.admits(applier, request, outbox)
 
     def _serve_follower_reads(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
         reads, applier, leads = self.follower, self._applier, self._leadership.leads

@@ -44,6 +44,8 @@ class NodePart:
     """Records that make all replicas hash their state, so that the leader can compare them in the
     background."""
     LEVELS: Final = -13
+    ATTEMPTS: Final = -14
+    """Records that end transactions across groups."""
 
 
 NO_REPLY: Final = Origin(NodeId(0), NodePart.NONE, 0)

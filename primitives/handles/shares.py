@@ -1,0 +1,78 @@
+"""Divides the steps of a transaction across groups among their slots."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import Code, InvariantViolation, TooLarge
+from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.running_steps import RunningStep, encoded
+from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.registry import machines
+from quorate.primitives.wire.attempt_records import Share
+from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
+from quorate.primitives.wire.records import Answer
+from quorate.primitives.wire.together import SEPARATOR
+from quorate.primitives.wire.transaction_records import Part, Partition, obstacle
+
+_LOCKS: Final = frozenset(type_ for type_, machine in machines().items() if machine.HOLDS_ONLY)
+
+
+class Shares:
+    """The steps of each slot, in the order in which the client takes the slots."""
+
+    __slots__ = ("encoded", "steps")
+
+    def __init__(self) -> None:
+        self.steps: Final[list[list[RunningStep]]] = []
+        self.encoded: Final[list[Share]] = []
+
+    def answered(self, answers: list[Answer]) -> list[tuple[list[RunningStep], Answer]]:
+        """Pairs steps with their slot's answer. After a failure, returns only the slot that has failed."""
+        if answers[-1].code != Code.OK:
+            return [(self.steps[len(answers) - 1], answers[-1])]
+        return [(self.steps[at], answer) for at, answer in enumerate(answers)]
+
+
+def divide(port: ClientPort, steps: list[RunningStep]) -> Shares | None:
+    """Returns None if a primitive has to be looked up or created first. Raises ValueError or TooLarge, and
+    neither depends on where the cluster hashes the keys to."""
+    for running in steps:
+        if running.is_spread and running.key is None:
+            raise running.refusal(
+                "its keys are spread over partitions, so it must name a single key: give a step for each key"
+            )
+    by_slot: dict[int, tuple[list[RunningStep], list[Part]]] = {}
+    for at, running in enumerate(steps):
+        found, asked = running.ref.last, running.part
+        if found is None or running.ref.primitive is None:
+            return None
+        if asked is None:
+            raise InvariantViolation("a step waits without a request")
+        earlier = [one.part for one in steps[:at] if one.ref.primitive == found.primitive and one.part]
+        if reason := obstacle(OPERATIONS[asked.type], asked, earlier):
+            raise running.refusal(reason)
+        slot: int = found.primitive.slot
+        partition: Partition | None = None
+        if found.spread and running.key is not None:
+            slot, number = port._locate(found, running.key)
+            partition = tuple.__new__(Partition, (found.primitive.slot, number))
+        own, parts = by_slot.setdefault(slot, ([], []))
+        own.append(running)
+        parts.append(tuple.__new__(Part, (found.primitive.revision, *asked[1:-1], partition)))
+    shares, size = Shares(), 0
+    for _, slot in sorted([(_goes_last(share[0]), slot) for slot, share in by_slot.items()]):
+        own, parts = by_slot[slot]
+        body, grants = encoded(own, parts)
+        shares.steps.append(own)
+        shares.encoded.append(tuple.__new__(Share, (slot, body, grants)))
+        size += len(body)
+    if size > REQUEST_BYTES_MAX:
+        raise TooLarge(f"a transaction of {size} bytes; at most {REQUEST_BYTES_MAX} are allowed")
+    return shares
+
+
+def _goes_last(steps: list[RunningStep]) -> bool:
+    """A lock goes last, so that it is not reserved while another group is down. One that lies together with
+    data does not: transactions would take its slot in different orders, and wait for each other."""
+    return all(one.ref.type in _LOCKS and SEPARATOR not in one.ref.name for one in steps)

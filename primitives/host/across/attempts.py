@@ -1,0 +1,444 @@
+"""Applies the records of transactions across groups; ``__init__.py`` has the theory."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.host.across.pauses import Pauses
+from quorate.primitives.host.across.reservations import Reservation, Reservations
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.context import WAITER, HostContext, SeenSessions
+from quorate.primitives.host.execution import CLOSING_TEXT, Execution
+from quorate.primitives.host.instances import Instance, Instances
+from quorate.primitives.host.layout import HOST_TARGET, TARGET, HostTable, HostTimer, after, target_of
+from quorate.primitives.host.sessions import SessionTable
+from quorate.primitives.host.slots import Slots
+from quorate.primitives.host.tables import BufferedTable, Tables
+from quorate.primitives.host.transactions import Transactions, steps_of
+from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION
+from quorate.primitives.replicated.machine import ALL_KEYS, NO_KEY, OK, Result
+from quorate.primitives.wire.attempt_records import (
+    COMMIT,
+    NODE_OPERATIONS,
+    PREPARE,
+    NodeOp,
+    attempt_id,
+    session_of_attempt,
+    split_attempts,
+)
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, Revision
+from quorate.primitives.wire.records import (
+    ANSWER_HEADER,
+    U16,
+    U64,
+    Command,
+    CommandBatch,
+    Internal,
+    Type,
+    encode_answer,
+)
+from quorate.primitives.wire.transaction_records import APPLIED
+
+TICK_MS: Final = 1000
+DEADLINE_MS: Final = 2500
+"""A reservation of this age is *overdue*, and the leader resolves it at the slot's next tick."""
+RETRY_MS: Final = 20
+"""How soon a cleanup tries again that has found a reservation."""
+
+_ROW: Final = struct.Struct(">QQQBHIQII")
+"""The head of a reservation's row: session, sequence, log time, level, deciding slot, ticket, and the counts
+of the live and the ended sessions that its steps saw. Their numbers follow, and then the steps."""
+_FLOOR: Final = b"f"
+_TICKS: Final = b"t"
+_YES: Final = b"\x01"
+_BROKEN: Final = b"the transaction was committed, but its steps failed in one slot"
+_NO_RESULTS: Final = b"the transaction took effect, but its results were lost with the session's lease"
+
+
+class Attempts:
+    """A group's part in transactions across groups."""
+
+    __slots__ = (
+        "_context",
+        "_execution",
+        "_instances",
+        "_sessions",
+        "_slots",
+        "_tables",
+        "_transactions",
+        "broken",
+        "decisions",
+        "due",
+        "pauses",
+        "reservations",
+        "wanted",
+    )
+
+    def __init__(
+        self,
+        execution: Execution,
+        sessions: SessionTable,
+        instances: Instances,
+        *,
+        tables: Tables,
+        slots: Slots,
+        transactions: Transactions,
+    ) -> None:
+        self._execution: Final = execution
+        self._context: Final = execution.context
+        self._sessions: Final = sessions
+        self._instances: Final = instances
+        self._tables: Final = tables
+        self._slots: Final = slots
+        self._transactions: Final = transactions
+        self.reservations: Final = Reservations(instances, sessions)
+        self.pauses: Final = Pauses(instances, slots.timers)
+        self.decisions: Final[dict[int, dict[bytes, list[int]]]] = {}
+        """For each slot whose timer ticks: its committed attempts, each with its other slots."""
+        self.due: Final[dict[int, None]] = {}
+        """The slots that have ticked, until the leader takes them. Not replicated."""
+        self.wanted: Final[dict[int, int]] = {}
+        """The slots in which a cleanup waits for reservations, each with the time of its next try. The leader
+        holds back new ones. Not replicated."""
+        self.broken = 0
+        """How many committed attempts have failed here. That takes a bug, or a step that guesses the revision
+        of its own PREPARE. Not replicated."""
+
+    # -- slots ---------------------------------------------------------------------------------------------
+
+    def _index(self) -> BufferedTable:
+        return self._instances.slot_table(GROUP_SLOT, HostTable.ATTEMPTS)
+
+    @property
+    def was_used(self) -> bool:
+        """Whether the group has ever had a reservation or a decision."""
+        return self._index().get(b"") is not None
+
+    def load(self) -> None:
+        """Reads the stored reservations and decisions."""
+        if self.was_used:
+            for key, _ in self._index().scan(b"\0"):
+                (slot,) = U16.unpack(key)
+                if slot in self._slots.epochs or self._slots.is_frozen(slot):
+                    self._load(slot)
+
+    def _load(self, slot: int) -> None:
+        decided = self._instances.slot_table(slot, HostTable.DECISION).scan()
+        self.decisions[slot] = {key: [one[0] for one in U16.iter_unpack(row)] for key, row in decided}
+        for attempt, row in self._instances.slot_table(slot, HostTable.RESERVATION).scan():
+            self._reserve(slot, attempt, row, _stored_steps(row)).may_have_parked = True
+
+    def arrived(self, slots: Iterable[int]) -> None:
+        """Takes over the attempts in slots that have moved here."""
+        for slot in slots:
+            if self._instances.slot_table(slot, HostTable.ATTEMPTS).get(_TICKS) is not None:
+                self._list(slot)
+                self._load(slot)
+
+    def left(self, slots: Iterable[int]) -> None:
+        """Forgets slots that have moved away, or have no attempts any more."""
+        for slot in slots:
+            if self.decisions.pop(slot, None) is not None:
+                self.reservations.slots.pop(slot, None)
+                self._tables.begin()
+                self._index().delete(U16.pack(slot))
+
+    def _list(self, slot: int) -> None:
+        self._tables.begin()
+        self._index().put(b"", _YES)
+        self._index().put(U16.pack(slot), _YES)
+
+    def _start_ticks(self, slot: int) -> None:
+        if slot not in self.decisions:
+            self.decisions[slot] = {}
+            self._list(slot)
+            self._instances.slot_table(slot, HostTable.ATTEMPTS).put(_TICKS, _YES)
+            self._arm(TICK_MS, bytes((HostTimer.ATTEMPTS,)) + U16.pack(slot))
+
+    def _arm(self, after_ms: int, payload: bytes) -> None:
+        self._context.timers.arm(self._context.log_time_ms + after_ms, HOST_TARGET, payload)
+
+    def tick(self, payload: bytes) -> None:
+        """Reminds the leader of a slot's attempts. One timer for each attempt would cost far more."""
+        (slot,) = U16.unpack_from(payload, 1)
+        if self.decisions.get(slot) or slot in self.reservations.slots:
+            self.due[slot] = None
+            self._arm(TICK_MS, payload)
+        else:
+            self._instances.slot_table(slot, HostTable.ATTEMPTS).delete(_TICKS)
+            self.left([slot])
+
+    def overdue(self, slot: int) -> list[tuple[bytes, Reservation]]:
+        """The slot's reservations that have passed their deadline, with the ids of their attempts."""
+        reserved, moved = self.reservations.slots.get(slot), self._slots.moved.get(slot)
+        if reserved is None:
+            return []
+        before_ms = self._context.group_time_ms + (0 if moved is None else moved.offset_ms) - DEADLINE_MS
+        return [(attempt, one) for attempt, one in reserved.held.items() if one.prepared_ms <= before_ms]
+
+    # -- what waits ----------------------------------------------------------------------------------------
+
+    def is_paused(self, command: Command | CommandBatch) -> bool:
+        """Whether it would decide an attempt while a backup forbids that."""
+        is_commit = command.type == Type.CATALOG and command.op == CatalogOp.COMMIT
+        return is_commit and len(command.args) > len(COMMIT.arguments) and self.pauses.is_paused
+
+    def blocks(self, command: Command | CommandBatch) -> bool:
+        """Whether a command must not be executed now."""
+        slot, reservations = command.slot, self.reservations
+        if slot in reservations.slots and reservations.owner(slot, reservations.scope(command)):
+            return True
+        return self.is_paused(command)
+
+    def retry_ms(self, slot: int) -> int:
+        """Notes that a cleanup has found a reservation. Returns how long it should wait."""
+        if self.overdue(slot):
+            return TICK_MS
+        self.wanted[slot] = self._context.group_time_ms + RETRY_MS
+        return RETRY_MS
+
+    def before_timers(self) -> None:
+        """Forgets the cleanups that are about to try again."""
+        for slot, at_ms in list(self.wanted.items()):
+            if at_ms <= self._context.group_time_ms:
+                del self.wanted[slot]
+
+    def postpones(self, instance: Instance | None, handle: bytes, payload: bytes) -> bool:
+        """Sets a due timer aside if it would touch reserved data. ``instance`` is None for a host's timer."""
+        if instance is not None:
+            address, key = instance.target, instance.machine.timer_key(payload)
+        elif payload[0] in (HostTimer.TRIM, HostTimer.IDLE, HostTimer.DRAIN):
+            address = payload[2 : 2 + TARGET.size]
+            key = NO_KEY if payload[0] == HostTimer.TRIM else ALL_KEYS
+        else:
+            return False
+        slot: int = U16.unpack_from(address)[0]
+        attempt = self.reservations.owner(slot, [(address, key)])
+        if not attempt:
+            return False
+        if instance is None and payload[0] == HostTimer.DRAIN:  # Only this one can meet several reservations.
+            self._arm(self.retry_ms(slot), payload)
+            return True
+        self.reservations.slots[slot].held[attempt].may_have_parked = True
+        row = (HOST_TARGET if instance is None else address) + payload
+        self._instances.slot_table(slot, HostTable.PARKED).put(attempt + handle, row)
+        return True
+
+    def _unpark(self, slot: int, attempt: bytes) -> None:
+        parked = self._instances.slot_table(slot, HostTable.PARKED)
+        for key, row in list(parked.scan(attempt, after(attempt))):
+            self._tables.begin()
+            parked.delete(key)
+            self._context.timers.take(key[len(attempt) :], row)
+
+    # -- the client's commands -----------------------------------------------------------------------------
+
+    def command(self, catalog: Instance, session: int, command: Command) -> tuple[int, bytes]:
+        """Executes a PREPARE or a COMMIT. Returns its code and the encoded answer."""
+        is_prepare = command.op == CatalogOp.PREPARE
+        if (PREPARE if is_prepare else COMMIT).permits(command.args, command.body):
+            attempt = attempt_id(command.session_id, command.args[0])
+            if self.reservations.get(command.slot, attempt) is None:
+                if is_prepare:
+                    return self._prepare(catalog, session, command, attempt)
+                return self._commit(catalog, session, command, attempt)
+        return Code.BAD_REQUEST, self._answer(BAD_ARGS)
+
+    def _answer(self, result: Result) -> bytes:
+        return encode_answer(result[0], self._context.revision, result[1])
+
+    def _prepare(
+        self, catalog: Instance, session: int, command: Command, attempt: bytes
+    ) -> tuple[int, bytes]:
+        context, slot, sequence = self._context, command.slot, command.sequence
+        seen = context.seen = SeenSessions()
+        code, answer = self._execution.execute(catalog, session, sequence, self._try, catalog, command.body)
+        context.seen = None
+        if code == Code.OK:
+            _, epoch, revision, decider = command.args
+            when = context.log_time_ms, context.level
+            counts = len(seen.alive), len(seen.ended)
+            head = _ROW.pack(session, sequence, *when, decider, epoch, revision, *counts)
+            numbers = [U64.pack(number) for number in [*seen.alive, *seen.ended]]
+            row = b"".join([head, *numbers, command.body])
+            self._tables.begin()
+            self._instances.slot_table(slot, HostTable.RESERVATION).put(attempt, row)
+            self._reserve(slot, attempt, row, command.body)
+            self._start_ticks(slot)
+        return code, answer
+
+    def _try(self, context: HostContext, catalog: Instance, body: bytes) -> Result:
+        result = self._transactions.run(context, catalog, CatalogOp.PREPARE, body)
+        if result[0] != Code.OK:
+            return result
+        self._execution.undo()
+        return (Code.SESSION_CLOSING, CLOSING_TEXT) if context.holds_closing else OK
+
+    def _reserve(self, slot: int, attempt: bytes, row: bytes, steps: bytes) -> Reservation:
+        session, _, at_ms, _, decider, epoch, revision, _, _ = _ROW.unpack_from(row)
+        scope = self.reservations.of_steps(slot, steps_of(CatalogOp.PREPARE, steps))
+        made = Reservation(
+            scope, session=session, prepared_ms=at_ms, decider=decider, ticket=(epoch, revision)
+        )
+        self.reservations.add(slot, attempt, made)
+        return made
+
+    def _commit(self, catalog: Instance, session: int, command: Command, attempt: bytes) -> tuple[int, bytes]:
+        slot, args = command.slot, command.args
+        others: list[int] = args[len(COMMIT.arguments) :]
+        if others and (args[1] != command.epoch or args[2] <= self._floor(slot)):
+            return Code.WITHDRAWN, self._answer((Code.WITHDRAWN, b""))
+        code, answer = self._transactions.apply(catalog, session, command)
+        if code == Code.OK and others:
+            self._start_ticks(slot)
+            self._tables.begin()
+            row = b"".join([U16.pack(other) for other in others])
+            self._instances.slot_table(slot, HostTable.DECISION).put(attempt, row)
+            self.decisions[slot][attempt] = others
+        return code, answer
+
+    def _floor(self, slot: int) -> int:
+        row = self._instances.slot_table(slot, HostTable.ATTEMPTS).get(_FLOOR)
+        return 0 if row is None else int(U64.unpack(row)[0])
+
+    # -- the nodes' records --------------------------------------------------------------------------------
+
+    def internal(self, record: Internal) -> bytes:
+        """Applies one of :class:`NodeOp`, and returns the encoded answer."""
+        op, args, context = record.op, record.args, self._context
+        if op not in NODE_OPERATIONS or not NODE_OPERATIONS[op].permits(args, record.body):
+            return self._answer(BAD_ARGS)
+        self._tables.begin()
+        if op == NodeOp.PAUSE:
+            return self._answer(self.pauses.pause(args[0], context.revision, context.group_time_ms + args[1]))
+        if op == NodeOp.RESUME:
+            return self._answer(self.pauses.resume(args[0]))
+        slot: int = args[0]
+        if slot not in self._slots.epochs:
+            return self._answer((Code.WRONG_SLOT, b""))
+        if op == NodeOp.FINISH:
+            return self.finish(slot, args[1], args[2]) or self._stored_results(args)
+        if op == NodeOp.RESOLVE:
+            return self._answer(self._resolve(slot, args[1], args[2], args[3]))
+        if op == NodeOp.FORGET:
+            return self._answer(self._forget(slot, split_attempts(record.body)))
+        for attempt in split_attempts(record.body):
+            if self.finish(slot, attempt, args[1]):  # Each may grant something, so each needs a revision.
+                context.revision = Revision(context.revision + 1)
+        return self._answer(OK)
+
+    def _resolve(self, slot: int, attempt: bytes, epoch: int, revision: int) -> Result:
+        if attempt in self.decisions.get(slot, {}):
+            return OK
+        floor = min(revision, self._context.revision)  # A false ticket must not forbid all later attempts.
+        if epoch == self._slots.epochs[slot] and floor > self._floor(slot):
+            self._instances.slot_table(slot, HostTable.ATTEMPTS).put(_FLOOR, U64.pack(floor))
+        return CONDITION
+
+    def _forget(self, slot: int, attempts: list[bytes]) -> Result:
+        if self.pauses.is_paused:
+            return CONDITION
+        decided, rows = self.decisions.get(slot, {}), self._instances.slot_table(slot, HostTable.DECISION)
+        for attempt in attempts:
+            if attempt in decided:
+                del decided[attempt]
+                self._tables.begin()
+                rows.delete(attempt)
+        return OK
+
+    def finish(self, slot: int, attempt: bytes, commits: bool) -> bytes:
+        """Ends a reservation, and runs its steps if it ``commits``. Returns the encoded answer; empty if
+        there is no such reservation."""
+        reservation = self.reservations.get(slot, attempt)
+        if reservation is None:
+            return b""
+        rows = self._instances.slot_table(slot, HostTable.RESERVATION)
+        row, catalog = rows.get(attempt), self._instances.find((slot, CATALOG_ID, 0))
+        if row is None or catalog is None:
+            raise InvariantViolation(f"a reservation in slot {slot} has no row")
+        self._context.begin(catalog, 0, 0)
+        rows.delete(attempt)
+        self.reservations.remove(slot, attempt)
+        if reservation.may_have_parked:  # First, so that a step can disarm the expiry of what it replaces.
+            self._unpark(slot, attempt)
+        answer = self._replay(catalog, row) if commits else self._answer(OK)
+        marks = self._instances.slot_table(slot, HostTable.MARK)
+        for address, _ in reservation.scope:
+            if marks.get(address) is not None:  # Its deletion may have waited only for this.
+                self._context.draining.append(target_of(address))
+        return answer
+
+    def _replay(self, catalog: Instance, row: bytes) -> bytes:
+        context, slot = self._context, catalog.key[0]
+        session, sequence, at_ms, level, _, _, _, alive, ended = _ROW.unpack_from(row)
+        seen = context.seen = SeenSessions(is_replay=True)
+        if alive or ended:
+            numbers = struct.unpack_from(f">{alive + ended}Q", row, _ROW.size)
+            seen.alive, seen.ended = dict.fromkeys(numbers[:alive]), list(numbers[alive:])
+        now_ms, level_now = context.log_time_ms, context.level
+        context.log_time_ms, context.level = at_ms, level
+        run: Any = self._transactions.run
+        steps = catalog, CatalogOp.FINISH, _stored_steps(row)
+        code, answer = self._execution.execute(catalog, session, sequence, run, *steps)
+        context.log_time_ms, context.level, context.seen = now_ms, level_now, None
+        if code != Code.OK:
+            self.broken += 1
+            answer = self._answer((Code.MACHINE_FAILED, _BROKEN))
+        self._store_results(catalog, session, sequence, answer)
+        if context.resolved:
+            replies = list(context.resolved)
+            self._execution.settle()
+            for waiter, reply in reversed(replies):
+                self._take_back(slot, waiter, reply)
+        return answer
+
+    def _take_back(self, slot: int, waiter: bytes, reply: bytes) -> None:
+        """Returns an element to its queue if it went to a session that has ended since PREPARE. The session's
+        cleanup releases all other grants."""
+        number, _, sequence = WAITER.unpack(waiter)
+        if self._sessions.in_slot(slot, number) is not None:
+            return
+        for session in self._sessions.ending.values():
+            dedup = session.dedups.get(slot)
+            if dedup is None or dedup.session != number:
+                continue
+            if not dedup.is_loaded:
+                dedup.load_all()
+            queue = self._instances.find(dedup.pending[sequence]) if sequence in dedup.pending else None
+            if queue is not None and queue.type == Type.QUEUE:
+                self._execution.run(queue, 0, 0, queue.machine.withdraw, waiter, reply[ANSWER_HEADER.size :])
+
+    def _store_results(self, catalog: Instance, number: int, sequence: int, answer: bytes) -> None:
+        """Replaces PREPARE's stored answer. There a later FINISH finds the results, and a withdrawal the
+        grants."""
+        session = self._sessions.in_slot(catalog.key[0], number)
+        dedup = None if session is None else session.dedups.get(catalog.key[0])
+        if dedup is not None and dedup.find(sequence) is not None:
+            dedup.replace(sequence, answer, catalog.key)
+            self._sessions.touch(dedup)
+            self._sessions.answer_bytes += len(answer)
+
+    def _stored_results(self, args: list[Any]) -> bytes:
+        """Answers a client's FINISH that comes after another one."""
+        slot, attempt, commits, incarnation, sequence = args
+        if not commits:
+            return self._answer(OK)
+        for session in self._sessions.of(session_of_attempt(attempt)):
+            dedup = session.dedups.get(slot)
+            if dedup is None or session.incarnations.get(slot, session.number) != incarnation:
+                continue
+            if not dedup.is_loaded:
+                dedup.load_all()
+            answer, target = dedup.find(sequence) or (b"", None)
+            is_result = answer[ANSWER_HEADER.size :].startswith((APPLIED, _BROKEN))
+            if is_result and target is not None and target[1] == CATALOG_ID:
+                return answer
+        return self._answer((Code.SESSION_LOST, _NO_RESULTS))
+
+
+def _stored_steps(row: bytes) -> bytes:
+    alive, ended = _ROW.unpack_from(row)[-2:]
+    return row[_ROW.size + U64.size * (alive + ended) :]

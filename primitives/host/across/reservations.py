@@ -1,0 +1,186 @@
+"""Which data are reserved, and which data a request touches."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.instances import Instances
+from quorate.primitives.host.layout import ATTENDED, TARGET
+from quorate.primitives.host.sessions import SessionTable
+from quorate.primitives.host.transactions import has_steps, steps_of
+from quorate.primitives.replicated.machine import ALL_KEYS
+from quorate.primitives.wire.ids import CATALOG_ID
+from quorate.primitives.wire.records import BadRecord, Command, CommandBatch, Query, SessionOp, Type
+from quorate.primitives.wire.transaction_records import Part, PartKind, target_of
+
+Scope = list[tuple[bytes, bytes]]
+"""Data of one slot: pairs of a partition's encoded address, and a key or ``ALL_KEYS``."""
+WHOLE_SLOT: Final[Scope] = [(b"", ALL_KEYS)]
+
+
+def _address(target: Target) -> bytes:
+    return TARGET.pack(target[0], target[1][0], target[1][1], target[2])
+
+
+def whole(target: Target) -> Scope:
+    """The scope of a whole partition."""
+    return [(_address(target), ALL_KEYS)]
+
+
+class Owners:
+    """Maps data of one slot to their owners, whose ids are not empty."""
+
+    __slots__ = ("_partitions",)
+
+    def __init__(self) -> None:
+        self._partitions: Final[dict[bytes, dict[bytes, bytes]]] = {}
+
+    def add(self, scope: Scope, owner: bytes) -> None:
+        for address, key in scope:
+            self._partitions.setdefault(address, {})[key] = owner
+
+    def remove(self, scope: Scope) -> None:
+        for address, key in scope:
+            keys = self._partitions.get(address)
+            if keys is not None and key in keys:
+                del keys[key]
+                if not keys:
+                    del self._partitions[address]
+
+    def find(self, scope: Scope) -> bytes:
+        """Returns an owner of data in ``scope``; empty if there is none. If there are several, replicas may
+        choose differently."""
+        partitions = self._partitions
+        for address, key in scope:
+            if not address or b"" in partitions:
+                keys, key = next(iter(partitions.values()), None), ALL_KEYS
+            else:
+                keys = partitions.get(address)
+            if keys is None:
+                continue
+            if key == ALL_KEYS or ALL_KEYS in keys:
+                return next(iter(keys.values()))
+            if key in keys:
+                return keys[key]
+        return b""
+
+
+class Reservation:
+    """A prepared attempt in one slot. Its steps are only in its row."""
+
+    __slots__ = ("decider", "may_have_parked", "prepared_ms", "scope", "session", "ticket")
+
+    def __init__(
+        self, scope: Scope, *, session: int, prepared_ms: int, decider: int, ticket: tuple[int, int]
+    ) -> None:
+        self.scope: Final = scope
+        self.session: Final = session
+        """The session's number in the slot."""
+        self.prepared_ms: Final = prepared_ms
+        """In the slot's log time."""
+        self.decider: Final = decider
+        self.ticket: Final = ticket
+        self.may_have_parked = False
+        """False saves the search for parked timers."""
+
+
+class ReservedSlot:
+    """The reservations of one slot."""
+
+    __slots__ = ("held", "owners")
+
+    def __init__(self) -> None:
+        self.held: Final[dict[bytes, Reservation]] = {}
+        """By the attempt's id. Their order differs between replicas."""
+        self.owners: Final = Owners()
+
+
+class Reservations:
+    """A group's reservations in memory. ``attempts.py`` keeps their rows."""
+
+    __slots__ = ("_instances", "_sessions", "slots")
+
+    def __init__(self, instances: Instances, sessions: SessionTable) -> None:
+        self._instances: Final = instances
+        self._sessions: Final = sessions
+        self.slots: Final[dict[int, ReservedSlot]] = {}
+        """Only the slots that have a reservation."""
+
+    def add(self, slot: int, attempt: bytes, reservation: Reservation) -> None:
+        if slot not in self.slots:
+            self.slots[slot] = ReservedSlot()
+        reserved = self.slots[slot]
+        reserved.held[attempt] = reservation
+        reserved.owners.add(reservation.scope, attempt)
+
+    def get(self, slot: int, attempt: bytes) -> Reservation | None:
+        return self.slots[slot].held.get(attempt) if slot in self.slots else None
+
+    def remove(self, slot: int, attempt: bytes) -> None:
+        reserved = self.slots[slot]
+        reserved.owners.remove(reserved.held.pop(attempt).scope)
+        if not reserved.held:
+            del self.slots[slot]
+
+    def owner(self, slot: int, scope: Scope) -> bytes:
+        """Returns the id of an attempt that has reserved data in ``scope``; empty if there is none."""
+        return self.slots[slot].owners.find(scope) if slot in self.slots else b""
+
+    def touch(self, target: Target) -> bool:
+        """Whether anything in that partition is reserved."""
+        return target[0] in self.slots and bool(self.owner(target[0], whole(target)))
+
+    def has_session(self, slot: int, number: int) -> bool:
+        """Whether the session with that number in the slot has a reservation there."""
+        return slot in self.slots and any(one.session == number for one in self.slots[slot].held.values())
+
+    # -- scopes --------------------------------------------------------------------------------------------
+
+    def scope(self, asked: Command | CommandBatch | Query) -> Scope:
+        """Returns the data that a request reads or changes. The request may be invalid."""
+        target = (asked.slot, asked.primitive, asked.partition)
+        if asked.type <= Type.SYSTEM:
+            return self._of_host(asked, target) if isinstance(asked, Command) else []
+        scope: Scope = []
+        for args in asked.args if isinstance(asked, CommandBatch) else [asked.args]:
+            scope += self._of_call(target, asked.type, asked.op, args, isinstance(asked, Query))
+        return scope
+
+    def of_steps(self, slot: int, parts: list[Part]) -> Scope:
+        """Returns the data that a transaction's steps read or change."""
+        scope: Scope = []
+        for part in parts:
+            target = target_of(slot, part.created, part.partition)
+            scope += self._of_call(target, part.type, part.op, part.args, part.kind == PartKind.QUERY)
+        return scope
+
+    def _of_call(self, target: Target, type: int, op: int, args: list[Any], is_query: bool) -> Scope:
+        machine, address = self._instances.machine(type), _address(target)
+        keys = [] if machine is None else machine.keys(op, args, is_query)
+        return [(address, key) for key in keys]
+
+    def _of_host(self, command: Command, target: Target) -> Scope:
+        if has_steps(command.type, command.op):
+            try:
+                return self.of_steps(command.slot, steps_of(command.op, command.body))
+            except BadRecord:
+                return []  # It will be refused.
+        if command.type == Type.CATALOG:
+            return WHOLE_SLOT if command.op == CatalogOp.DELETE else []
+        if command.op == SessionOp.LET_GO:
+            return whole(target)
+        return self._of_withdrawal(command) if command.op == SessionOp.WITHDRAW else []
+
+    def _of_withdrawal(self, command: Command) -> Scope:
+        """The deduplication table says what it withdraws, not its own header."""
+        session = self._sessions.of_client(command.slot, command.session_id, command.number)
+        dedup = None if session is None else session.dedups.get(command.slot)
+        if dedup is None or len(command.args) != 1 or type(command.args[0]) is not int:
+            return []
+        stored = dedup.find(command.args[0])
+        target = dedup.pending.get(command.args[0]) if stored is None else stored[1]
+        if target is None or target[2] & ATTENDED:
+            return []
+        return WHOLE_SLOT if target[1] == CATALOG_ID else whole(target)

@@ -1,0 +1,112 @@
+"""The records of transactions across groups; ``host/across/__init__.py`` has the theory."""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.levels import LEVEL_OF_RESERVATIONS
+from quorate.primitives.wire.ids import SLOTS
+from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
+from quorate.primitives.wire.operations import Body, Boolean, Bytes, Number, Operation, Space
+from quorate.primitives.wire.records import U64, Internal, Type, encode_internal
+from quorate.primitives.wire.transaction_records import CALLS_MAX
+
+_ID_BYTES: Final = 24
+_SLOT: Final = Number("slot", 0, SLOTS - 1)
+_ATTEMPT: Final = Bytes("attempt", _ID_BYTES, _ID_BYTES)
+_TICKET: Final = (Number("epoch", 0, (1 << 32) - 1), Number("revision", 1))
+_COMMITS: Final = Boolean("commits")
+_BACKUP: Final = Bytes("backup", 1, 16)
+
+PREPARE: Final = Operation(
+    "PREPARE",
+    Number("number"),
+    *_TICKET,
+    _SLOT,
+    body=Body.VALUE,
+    body_bytes_max=REQUEST_BYTES_MAX,
+    deferred=True,
+    space=Space.NEEDED,
+    level=LEVEL_OF_RESERVATIONS,
+    doc="[Reserves](protocol.md#transactions-across-groups) the data of calls. Body: the calls",
+    answer="CONDITION: as for TRANSACT",
+)
+COMMIT: Final = Operation(
+    "COMMIT",
+    Number("number"),
+    *_TICKET,
+    each=(_SLOT,),
+    most=CALLS_MAX - 1,
+    body=Body.VALUE,
+    body_bytes_max=REQUEST_BYTES_MAX,
+    deferred=True,
+    space=Space.NEEDED,
+    level=LEVEL_OF_RESERVATIONS,
+    doc="Applies calls, and decides for the prepared slots. Body: the calls",
+    answer="as for TRANSACT. WITHDRAWN: the ticket is too old",
+)
+FINISH: Final = Operation(
+    "FINISH",
+    _ATTEMPT,
+    _COMMITS,
+    Number("incarnation"),
+    Number("sequence"),
+    level=LEVEL_OF_RESERVATIONS,
+    doc="Applies or drops prepared calls",
+    answer="their outcomes if it commits. SESSION_LOST: they are applied, but the outcomes are gone",
+)
+
+
+class NodeOp:
+    """The operations of INTERNAL records with the type CATALOG. Each may be repeated. Never renumber."""
+
+    FINISH: Final = 1
+    """A client's FINISH, as its leader logs it."""
+    FINISH_ALL: Final = 2
+    """Finishes the attempts whose ids are in the body."""
+    RESOLVE: Final = 3
+    """OK: the attempt is committed. CONDITION: it never will be, or all its slots have finished."""
+    FORGET: Final = 4
+    """Removes the decisions of the attempts whose ids are in the body. CONDITION: the group is paused."""
+    PAUSE: Final = 5
+    RESUME: Final = 6
+
+
+NODE_OPERATIONS: Final[dict[int, Operation]] = {
+    NodeOp.FINISH: Operation("FINISH", _SLOT, *FINISH.arguments),
+    NodeOp.FINISH_ALL: Operation("FINISH_ALL", _SLOT, _COMMITS, body=Body.VALUE),
+    NodeOp.RESOLVE: Operation("RESOLVE", _SLOT, _ATTEMPT, *_TICKET),
+    NodeOp.FORGET: Operation("FORGET", _SLOT, body=Body.VALUE),
+    NodeOp.PAUSE: Operation("PAUSE", _BACKUP, Number("ms", 1, 60_000)),
+    NodeOp.RESUME: Operation("RESUME", _BACKUP),
+}
+
+
+class Share(NamedTuple):
+    """The steps of a transaction in one slot."""
+
+    slot: int
+    body: bytes
+    grants: bool
+    """Whether a step acquires something that a cancellation must give back."""
+
+
+def attempt_id(session_id: bytes, number: int) -> bytes:
+    """The id of a session's attempt. It has the session's secret, so only that client and the nodes know
+    it."""
+    return session_id + U64.pack(number)
+
+
+def session_of_attempt(attempt: bytes) -> bytes:
+    """The session id in an attempt's id."""
+    return attempt[: -U64.size]
+
+
+def split_attempts(body: bytes) -> list[bytes]:
+    """The ids of attempts in a record's body."""
+    return [body[at : at + _ID_BYTES] for at in range(0, len(body), _ID_BYTES)]
+
+
+def node_record(op: int, args: list[Any], body: bytes = b"") -> bytes:
+    """Encodes one of :class:`NodeOp`."""
+    return encode_internal(Internal(Type.CATALOG, op, args, body))

@@ -1,0 +1,229 @@
+"""The client's side of one attempt at a transaction across groups; see ``primitives/host/across/``.
+
+The session runs the attempt, not the caller's task. So after a cancellation it still ends its reservations
+at once, and gives back what it was granted.
+
+The rule: the client drops a reservation only if its COMMIT was never started, or was refused. If that
+outcome is unknown, the nodes resolve the attempt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, OutcomeUnknown, Overloaded, SessionLost
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.wire.attempt_records import Share, attempt_id
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GroupId, Revision, SlotId
+from quorate.primitives.wire.records import Answer, SessionOp, Type
+from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
+from quorate.router.session.dispatcher import Dispatcher
+
+_TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
+_DONE: Final = Answer(Code.OK, Revision(0), b"")
+
+
+class Attempt:
+    """Sends each share to its slot. The last share decides."""
+
+    __slots__ = (
+        "_commands",
+        "_dispatcher",
+        "_ending",
+        "_error",
+        "_finishing",
+        "_is_committed",
+        "_is_over",
+        "_shares",
+        "_ticket",
+        "_withdraw",
+        "_withdrawals",
+        "answers",
+        "call",
+    )
+
+    def __init__(
+        self, dispatcher: Dispatcher, shares: list[Share], withdraw: Callable[[Call], Call | None]
+    ) -> None:
+        self._dispatcher: Final = dispatcher
+        self._shares: Final = shares
+        self._withdraw: Final = withdraw
+        self.call: Final = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.COMMIT, NO_ARGUMENTS, b"")
+        """The caller waits for this call, which is never sent."""
+        self.answers: Final[list[Answer]] = []
+        """One for each share, up to the first that is not OK. The code WITHDRAWN asks for a new attempt."""
+        self._ticket: list[int] = []
+        """The attempt's number, and the deciding slot's epoch and revision."""
+        self._commands: Final[list[Call]] = []
+        self._finishing: Final[dict[Call, int]] = {}
+        """The FINISHes under way, each with the index of its share."""
+        self._withdrawals = 0
+        self._ending: Call | None = None
+        """After a cancellation: the call that ends when nothing is left behind."""
+        self._error: Exception | None = None
+        self._is_committed = self._is_over = False
+
+    def start(self, now_ms: int, number: int, group: GroupId) -> None:
+        """``group`` owns the deciding slot. Raises Overloaded if too many calls are under way."""
+        dispatcher, slot = self._dispatcher, self._shares[-1].slot
+        dispatcher.count(dispatcher.admit(self.call))
+        self.call.attempt, self.call.deferred = self, True
+        self._ticket = [number, dispatcher.context.epoch(slot), dispatcher.group(group).seen or 1]
+        self._send_next(now_ms)
+
+    def _made(self, kind: int, op: int, at: int, args: list[Any], body: bytes) -> Call:
+        call = Call(kind, Type.CATALOG, op, pack(args), body)
+        call.slot, call.owner = SlotId(self._shares[at].slot), self
+        return call
+
+    def _send_next(self, now_ms: int) -> None:
+        shares, at = self._shares, len(self._commands)
+        decides = at == len(shares) - 1
+        slots = [share.slot for share in (shares[:-1] if decides else shares[-1:])]
+        op = CatalogOp.COMMIT if decides else CatalogOp.PREPARE
+        call = self._made(CallKind.COMMAND, op, at, self._ticket + slots, shares[at].body)
+        # FINISH replaces the stored answer of PREPARE, so the group must keep it.
+        call.deferred = call.is_kept = shares[at].grants or not decides
+        if decides:
+            self.call.sends = 1  # From now on, a client that closes cannot tell the outcome.
+        self._commands.append(call)
+        self._dispatcher.start(now_ms, call)
+
+    def _finish(self, now_ms: int, at: int) -> None:
+        prepare, attempt = (
+            self._commands[at],
+            attempt_id(self._dispatcher.context.session_id, self._ticket[0]),
+        )
+        args = [attempt, self._is_committed, prepare.incarnation, prepare.sequence]
+        call = self._made(CallKind.QUERY, CatalogOp.FINISH, at, args, b"")
+        self._finishing[call] = at
+        self._dispatcher.start(now_ms, call)
+
+    # --- Answers ------------------------------------------------------------------------------------
+
+    def go_on(self, now_ms: int, call: Call) -> None:
+        """Handles the outcome of one of the attempt's own calls."""
+        call.owner = None
+        if call.withdraws is not None:
+            self._withdrawals -= 1
+        elif call.kind == CallKind.QUERY:
+            self._finished(now_ms, call)
+        else:
+            self._answered(now_ms, call)
+        if len(self.answers) == len(self._commands) and not self._finishing and not self._is_over:
+            self._end()
+        self._tell_ending()
+
+    def _answered(self, now_ms: int, call: Call) -> None:
+        answer, at = call.answer, len(self.answers)
+        is_known = answer is not None and answer.code != Code.FORGOTTEN
+        is_ok = answer is not None and answer.code == Code.OK
+        self.answers.append(answer or _TRY_AGAIN)
+        if answer is None or answer.code != Code.WITHDRAWN:
+            self._error = call.error
+        if call.op == CatalogOp.COMMIT:
+            self._is_committed = is_ok
+            for prepared in range(at if is_known or not call.sends else 0):
+                self._finish(now_ms, prepared)
+        elif is_ok and self._ending is None:
+            self._send_next(now_ms)
+        else:
+            if isinstance(call.error, (SessionLost, OutcomeUnknown)):  # Nothing is decided yet.
+                self._error = None
+            may_be_reserved = is_ok or (not is_known and call.sends > 0)
+            for prepared in range(at + 1 if may_be_reserved else at):
+                self._finish(now_ms, prepared)
+
+    def _finished(self, now_ms: int, call: Call) -> None:
+        at = self._finishing.pop(call)
+        if isinstance(call.error, Overloaded):
+            self._finish(now_ms, at)
+        elif self._is_committed and call.error is not None:
+            self._error = call.error
+        elif self._is_committed and call.answer is not None:
+            self.answers[at] = call.answer
+
+    def _end(self) -> None:
+        self._is_over = True
+        if self._is_committed and self._error is None and self._ending is None:
+            for at, call in enumerate(self._commands):
+                if not self._shares[at].grants:
+                    self._collect(call)
+        elif self._is_committed or (self.call.sends and self._commands[-1].answer is None):
+            self._give_back()
+        else:
+            self.collect()
+        self._dispatcher.context.finish(self.call, _DONE, self._error)
+
+    # --- Grants and cancellation --------------------------------------------------------------------
+
+    @property
+    def grants(self) -> list[Call]:
+        """The commands whose grants the caller is about to get."""
+        return [call for call in self._commands if call.is_kept] if self._is_committed else []
+
+    def _collect(self, call: Call) -> None:
+        group = self._dispatcher.groups.get(GroupId(call.group))
+        if call.is_kept and group is not None:
+            group.collect(call)
+
+    def collect(self) -> None:
+        """Lets the groups drop their stored answers, because the caller has the outcome."""
+        if self._is_over:
+            self.call.attempt = None
+            for call in self._commands:
+                self._collect(call)
+
+    def _give_back(self) -> None:
+        """A group applies a withdrawal only after FINISH, so the outcome need not be known."""
+        for at, call in enumerate(self._commands):
+            withdrawal = self._withdraw(call) if call.is_kept and self._shares[at].grants else None
+            if withdrawal is not None and not withdrawal.done:
+                withdrawal.owner = self
+                self._withdrawals += 1
+            self._collect(call)
+
+    def withdraw(self) -> Call:
+        """Gives back the grants, now or when the attempt ends, because no caller gets them. Returns a call
+        that ends with that. May be repeated."""
+        ending = self._ending
+        if ending is None:
+            ending = self._ending = self._dispatcher.count(_no_op())
+            if self._is_over:
+                self._give_back()
+                self._tell_ending()
+        return ending
+
+    def cancel(self, now_ms: int) -> Call:
+        """Like :meth:`withdraw`, and also gives the attempt up unless it is committed."""
+        if len(self.answers) < len(self._commands):
+            self._call_off(now_ms, self._commands[-1])
+        return self.withdraw()
+
+    def _call_off(self, now_ms: int, call: Call) -> None:
+        if call.op == CatalogOp.PREPARE:
+            for prepared in range(len(self.answers)):
+                self._finish(now_ms, prepared)
+        if call.done:
+            return
+        if call.queue is not None:
+            call.queue.cancel(call)
+            self._dispatcher.context.finish(call, _TRY_AGAIN)
+            return
+        call.refusal = _TRY_AGAIN  # Later copies are CANCELs, whose answer tells the outcome.
+        if call.deferred:  # It may wait at the leader. Only an overdue plain command leads to a later copy.
+            follower = _no_op()
+            follower.slot = call.slot
+            self._dispatcher.start(now_ms, follower)
+
+    def _tell_ending(self) -> None:
+        if self._ending is not None and self._is_over and not self._withdrawals:
+            self._dispatcher.context.finish(self._ending, _DONE)
+
+
+def _no_op() -> Call:
+    call = Call(CallKind.COMMAND, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b"")
+    call.carry_on = True
+    return call

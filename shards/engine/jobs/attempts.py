@@ -1,0 +1,103 @@
+"""Ends the attempts of transactions across groups: resolves overdue reservations, and forgets decisions.
+
+A replicated timer reports each slot with such work once a second (``primitives/host/across/``). Every record
+may be repeated, so a request that fails just waits for the next report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.attempt_records import NodeOp, node_record, session_of_attempt
+from quorate.primitives.wire.ids import SlotId
+from quorate.shards.engine.context import NodeContext
+from quorate.shards.replica.group.conflicts import SEND_AGAIN
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+
+DECISIONS_A_TICK_MAX: Final = 16_384
+UNANSWERED_MAX: Final = 65_536
+
+
+class _Sweep:
+    """Decisions of one slot, whose other slots are asked to finish."""
+
+    __slots__ = ("attempts", "slot", "unanswered")
+
+    def __init__(self, slot: int, attempts: dict[bytes, list[int]], unanswered: int) -> None:
+        self.slot: Final = slot
+        self.attempts: Final = attempts
+        self.unanswered = unanswered
+
+
+class AttemptEndings:
+    """Does that for the groups that this node leads."""
+
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._cluster: Final = context.cluster
+        self._outbox: Final = context.outbox
+        self._send_request: Final = send_request
+        self._waiting: Final[dict[int, Callable[[int], None]]] = {}
+        """By request: what to do with the code of its answer."""
+        self._next = 0
+
+    def take(self, driver: GroupDriver) -> None:
+        """Handles the slots that the group has reported, if this node leads it."""
+        across = driver.applier.across
+        due = list(across.due) if driver.leads else []
+        across.due.clear()
+        for slot in due:
+            for attempt, reservation in across.overdue(slot):
+                args = [reservation.decider, attempt, *reservation.ticket]
+                self._send(NodeOp.RESOLVE, args, then=partial(self._resolved, driver, slot, attempt))
+            self._sweep(slot, dict(islice(across.decisions.get(slot, {}).items(), DECISIONS_A_TICK_MAX)))
+
+    def _resolved(self, driver: GroupDriver, slot: int, attempt: bytes, code: int) -> None:
+        if code not in (Code.OK, Code.CONDITION):
+            return
+        # If the client is dead, each of its waiting PREPAREs would block the others for another deadline.
+        session = session_of_attempt(attempt)
+        for request in driver.applying.conflicts.drop(lambda one: one.session == session):
+            self._outbox.answer(request.origin, SEND_AGAIN)
+        self._send(NodeOp.FINISH_ALL, [slot, code == Code.OK], attempt)
+
+    def _sweep(self, slot: int, decided: dict[bytes, list[int]]) -> None:
+        by_slot: dict[int, list[bytes]] = {}
+        for attempt, others in decided.items():
+            for other in others:
+                by_slot.setdefault(other, []).append(attempt)
+        sweep = _Sweep(slot, decided, len(by_slot))
+        for other, attempts in by_slot.items():
+            finished = partial(self._finished, sweep, attempts)
+            self._send(NodeOp.FINISH_ALL, [other, True], b"".join(attempts), finished)
+
+    def _finished(self, sweep: _Sweep, attempts: list[bytes], code: int) -> None:
+        if code != Code.OK:
+            for attempt in attempts:
+                sweep.attempts.pop(attempt, None)
+        sweep.unanswered -= 1
+        if not sweep.unanswered and sweep.attempts:
+            self._send(NodeOp.FORGET, [sweep.slot], b"".join(sweep.attempts))
+
+    def _send(
+        self, op: int, args: list[Any], body: bytes = b"", then: Callable[[int], None] | None = None
+    ) -> None:
+        shard_map = self._cluster.shard_map
+        if shard_map is None:
+            return
+        self._next += 1
+        self._waiting.pop(self._next - UNANSWERED_MAX, None)
+        if then is not None:
+            self._waiting[self._next] = then
+        group = shard_map.group(SlotId(args[0]))
+        self._send_request(NodePart.ATTEMPTS, self._next, group, node_record(op, args, body))
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Handles a group's answer."""
+        then = self._waiting.pop(origin.request, None)
+        if then is not None:
+            then(answer[0])

@@ -1,0 +1,249 @@
+"""Requests that wait at the leader for reserved data; see ``primitives/host/across/``.
+
+Safety does not depend on the waiting commands: a replica answers OUT_OF_ORDER to a command that meets a
+reservation, and clients of all releases then send it again. Waiting here saves those retries, and is fair:
+
+- A session's commands in a slot keep their order.
+- Other requests go before a PREPARE, since they reserve nothing.
+- A PREPARE does not overtake a request that waits for the same data. Otherwise ``size`` of a busy map would
+  wait for ever. That rule rests while a reservation is overdue, so that the delay does not spread.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.across.reservations import Owners, Scope, whole
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.wire.records import (
+    Command,
+    CommandBatch,
+    Delete,
+    Internal,
+    Query,
+    Record,
+    Type,
+    encode_answer,
+)
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.messages.outbox import Outbox
+
+WAITING_BYTES_MAX: Final = 32 << 20
+_REQUEST_BYTES: Final = 2048
+"""What a waiting request counts besides its own bytes."""
+RESERVATIONS_A_SESSION_MAX: Final = 64
+"""In one slot. Further ones wait."""
+SEND_AGAIN: Final = encode_answer(Code.OUT_OF_ORDER, 0)
+_TOO_MANY: Final = encode_answer(Code.OVERLOADED, 0, b"too many calls wait for reserved data")
+_ANYONE: Final = b"?"
+
+
+class Request:
+    """A request with the data that it touches."""
+
+    __slots__ = ("asked", "data", "is_prepare", "origin", "scope", "sequence", "session", "slot")
+
+    def __init__(
+        self, applier: Applier, origin: Origin, data: bytes, asked: Command | CommandBatch | Query | Delete
+    ) -> None:
+        self.origin: Final = origin
+        self.data: Final = data
+        self.asked: Final = asked
+        self.slot: Final[int] = asked.slot
+        self.session, self.sequence, self.is_prepare = b"", 0, False
+        self.scope: Scope = (
+            whole((asked.slot, asked.primitive, asked.partition))
+            if isinstance(asked, Delete)
+            else applier.across.reservations.scope(asked)
+        )
+        if isinstance(asked, (Command, CommandBatch)):
+            self.session, self.is_prepare = asked.session_id, _is_prepare(asked)
+            self.sequence = asked.sequence + (0 if isinstance(asked, Command) else len(asked.bodies) - 1)
+
+    def is_retry(self, applier: Applier) -> bool:
+        """Whether it is a command that will only fetch its stored answer."""
+        asked = self.asked
+        return isinstance(asked, (Command, CommandBatch)) and applier.session_table.is_taken(
+            asked, self.sequence
+        )
+
+
+def _is_prepare(command: Command | CommandBatch) -> bool:
+    return command.type == Type.CATALOG and command.op == CatalogOp.PREPARE
+
+
+class _Line:
+    """What a leader knows of one slot besides its applied state."""
+
+    __slots__ = ("expected", "proposed", "sessions", "waiting", "wanted")
+
+    def __init__(self) -> None:
+        self.waiting: list[Request] = []
+        self.sessions: dict[bytes, int] = {}
+        """The sessions with waiting commands, each with the last sequence."""
+        self.wanted = Owners()
+        """The data that requests wait for."""
+        self.proposed: Final[dict[tuple[bytes, int], Scope]] = {}
+        """The PREPAREs that are not applied yet, by session and sequence."""
+        self.expected: Final = Owners()
+        """The data that these will reserve."""
+
+    def lets_pass(self, applier: Applier, request: Request) -> bool:
+        """Returns True if the request may go on now. Otherwise puts it at the end of the line."""
+        if request.session and request.is_retry(applier):
+            return True
+        if request.session not in self.sessions:
+            if not self._conflicts(applier, request):
+                if request.is_prepare:
+                    self.proposed[request.session, request.sequence] = request.scope
+                    self.expected.add(request.scope, _ANYONE)
+                return True
+            self.wanted.add(request.scope, _ANYONE)
+        self.keep(request)
+        return False
+
+    def keep(self, request: Request) -> None:
+        self.waiting.append(request)
+        if request.session:
+            self.sessions[request.session] = request.sequence
+
+    def restart(self) -> list[Request]:
+        """Empties the line, and returns who was in it."""
+        waiting, self.waiting, self.sessions, self.wanted = self.waiting, [], {}, Owners()
+        return waiting
+
+    def _conflicts(self, applier: Applier, request: Request) -> bool:
+        across, slot, scope, asked = applier.across, request.slot, request.scope, request.asked
+        if slot not in applier.slots.epochs:
+            return False  # It has moved, and the request will be refused.
+        if across.reservations.owner(slot, scope):
+            return True
+        if isinstance(asked, Query):
+            return False
+        if self.expected.find(scope) or (isinstance(asked, Command) and across.is_paused(asked)):
+            return True
+        if not request.is_prepare:
+            return False
+        if (slot in across.wanted or self.wanted.find(scope)) and not across.overdue(slot):
+            return True
+        return (request.session, request.sequence) in self.proposed or self._has_enough(applier, request)
+
+    def _has_enough(self, applier: Applier, request: Request) -> bool:
+        reserved = applier.across.reservations.slots.get(request.slot)
+        held = {} if reserved is None else reserved.held
+        if len(held) + len(self.proposed) < RESERVATIONS_A_SESSION_MAX:
+            return False
+        owners = [*held, *[session for session, _ in self.proposed]]
+        return len([one for one in owners if one.startswith(request.session)]) >= RESERVATIONS_A_SESSION_MAX
+
+
+class Conflicts:
+    """The requests that wait for reservations at one group's leader."""
+
+    __slots__ = ("_bytes", "due", "lines")
+
+    def __init__(self) -> None:
+        self.lines: Final[dict[int, _Line]] = {}
+        """By slot. Usually there are none."""
+        self.due: dict[int, None] = {}
+        """The slots in which a waiting request may be able to go on."""
+        self._bytes = 0
+
+    def admits(self, applier: Applier, request: Request, outbox: Outbox) -> bool:
+        """Returns True if the caller must propose or answer the request now. Otherwise it waits."""
+        slot = request.slot
+        line = self.lines.get(slot) or _Line()
+        if request.session in line.sessions and request.sequence <= line.sessions[request.session]:
+            self._replace(line, request, outbox)
+        passes = line.lets_pass(applier, request)
+        if not passes:
+            self._bytes += _REQUEST_BYTES + len(request.data)
+            while self._bytes > WAITING_BYTES_MAX and line.waiting:  # The oldest most likely has no caller.
+                oldest = line.waiting.pop(0)
+                self._bytes -= _REQUEST_BYTES + len(oldest.data)
+                self.due[slot] = None
+                outbox.answer(oldest.origin, _TOO_MANY)
+        if line.waiting or line.proposed:
+            self.lines[slot] = line
+        return passes
+
+    def _replace(self, line: _Line, request: Request, outbox: Outbox) -> None:
+        """The client sends its commands again, with no-ops for those that were cancelled."""
+        session, first = request.session, request.sequence
+        asked = request.asked
+        if isinstance(asked, CommandBatch):
+            first = asked.sequence
+        for old in self._drop(
+            request.slot, line, lambda one: one.session == session and one.sequence >= first
+        ):
+            outbox.answer(old.origin, SEND_AGAIN)
+
+    def _drop(self, slot: int, line: _Line, is_dropped: Callable[[Request], bool]) -> list[Request]:
+        dropped: list[Request] = []
+        wanted = line.wanted
+        for request in line.restart():
+            if is_dropped(request):
+                dropped.append(request)
+                self._bytes -= _REQUEST_BYTES + len(request.data)
+                self.due[slot] = None
+            else:
+                line.keep(request)
+        line.wanted = wanted
+        return dropped
+
+    def drop(self, is_dropped: Callable[[Request], bool]) -> list[Request]:
+        """Removes and returns these waiting requests."""
+        return [one for slot, line in self.lines.items() for one in self._drop(slot, line, is_dropped)]
+
+    def applied(self, records: Sequence[Record] | None) -> None:
+        """Notes the records of an applied entry; None if another leader has proposed it."""
+        concerns_all = records is None
+        for record in records or ():
+            if isinstance(record, Command):
+                if _is_prepare(record) and record.slot in self.lines:
+                    line = self.lines[record.slot]
+                    line.expected.remove(line.proposed.pop((record.session_id, record.sequence), []))
+                    self._changed(record.slot)
+            elif isinstance(record, Internal) and record.args and type(record.args[0]) is int:
+                self._changed(record.args[0])
+            elif not isinstance(record, CommandBatch):
+                concerns_all = True
+        if concerns_all:
+            for slot in list(self.lines):
+                self._changed(slot)
+
+    def _changed(self, slot: int) -> None:
+        line = self.lines.get(slot)
+        if line is not None and line.waiting:
+            self.due[slot] = None
+        elif line is not None and not line.proposed:
+            del self.lines[slot]
+
+    def release(self, applier: Applier) -> list[Request]:
+        """Removes and returns the requests that may go on, in their order."""
+        released: list[Request] = []
+        due, self.due = self.due, {}
+        for slot in due:
+            line = self.lines.get(slot)
+            if line is None:
+                continue
+            for takes_prepares in (False, True):
+                for request in line.restart():
+                    if request.is_prepare and not takes_prepares:
+                        line.keep(request)
+                    elif line.lets_pass(applier, request):
+                        released.append(request)
+                        self._bytes -= _REQUEST_BYTES + len(request.data)
+            if not line.waiting and not line.proposed:
+                del self.lines[slot]
+        return released
+
+    def clear(self) -> list[Request]:
+        """Forgets everything, because this replica stops leading. Returns the requests that waited."""
+        waited = self.drop(lambda _: True)
+        self.lines.clear()
+        self.due.clear()
+        return waited
