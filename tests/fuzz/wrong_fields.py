@@ -138,7 +138,7 @@ def right_argument(argument: Argument) -> Any:
 def right(operation: Operation) -> tuple[list[Any], bytes]:
     """Returns valid arguments and a valid body, including the optional ones."""
     args = [right_argument(argument) for argument in (*operation.arguments, *operation.each)]
-    if operation.name == "TRANSACT" and operation.deferred:  # That of the catalog.
+    if operation.name in ("TRANSACT", "PREPARE", "COMMIT") and operation.deferred:  # Those of the catalog.
         return args, encode_parts([Part(1, MapMachine.TYPE, QueryOp.SIZE, PartKind.QUERY, [], b"")])
     if operation.body == Body.VALUE:
         return args, _REQUESTS.get(operation.name.removesuffix("_KEPT").removesuffix("_LARGE"), VALUE)

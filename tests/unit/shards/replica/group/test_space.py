@@ -232,7 +232,7 @@ def test_only_the_numbers_of_refused_commands_are_taken_when_nothing_can_be_writ
 
 
 BOUNDED = {
-    "TRANSACT": "each call is checked alone",
+    **dict.fromkeys(("TRANSACT", "PREPARE", "COMMIT"), "each call is checked alone"),
     "CAMPAIGN": "it ends with the session",
     "LOCK": "it ends with the session",
     "ACKNOWLEDGE": "the reply goes to the sender's session",
