@@ -154,7 +154,8 @@ class Attempt:
         elif self._is_committed or (self.call.sends and self._commands[-1].answer is None):
             self._give_back()
         else:
-            self.collect()
+            for call in self._commands:
+                self._collect(call)
         self._dispatcher.context.finish(self.call, _DONE, self._error)
 
     # --- Grants and cancellation --------------------------------------------------------------------

@@ -37,6 +37,13 @@ def across(client, *steps):
     return client.transact(*steps, across_groups=True)
 
 
+async def test_a_failed_step_is_reported_whichever_groups_the_client_has_used(node):
+    for number in range(8):
+        async with quorate.connect(node.url) as new:
+            with pytest.raises(NotApplied):
+                await across(new, step(new.counter(f"first call {number}").compare_and_set, 1, 2))
+
+
 async def test_all_steps_take_effect_or_none(client):
     entries, total, tasks = client.map("entries"), client.counter("total"), client.work_queue("tasks")
     puts = [step(entries.put, key, key) for key in range(40)]
