@@ -28,7 +28,7 @@ from quorate.primitives.types.kv import machine as kv
 from quorate.primitives.types.queue import machine as queue
 from quorate.primitives.types.tree import machine as tree
 from quorate.primitives.types.work_queue import machine as work_queue
-from quorate.primitives.wire import ids, limits, transaction_records
+from quorate.primitives.wire import attempt_records, ids, limits, transaction_records
 from quorate.router import addresses
 from quorate.router.links import dialing
 from quorate.router.session.settings import SessionSettings
@@ -145,6 +145,7 @@ def transaction() -> Iterator[str]:
     )
     yield maxima(
         ("Steps", count(transaction_records.CALLS_MAX)),
+        ("Slots of a transaction across groups", count(attempt_records.SLOTS_MAX)),
         ("Arguments and values of all steps", size(limits.REQUEST_BYTES_MAX)),
         ("Arguments of one step, such as the keys of `get_many`", size(limits.ARGUMENT_BYTES_MAX)),
         ("Arguments of all steps", size(limits.ENVELOPE_BYTES_MAX)),
@@ -252,7 +253,10 @@ def protocol() -> Iterator[str]:
         ("Frame to a client", to_client),
         ("Envelope", envelope),
         ("Arguments of a request", size(limits.ARGUMENT_BYTES_MAX)),
-        ("Body of a catalog's TRANSACT, or of a command of the type `etcd`", size(limits.REQUEST_BYTES_MAX)),
+        (
+            "Body of a catalog's TRANSACT, PREPARE or COMMIT, or of a command of the type `etcd`",
+            size(limits.REQUEST_BYTES_MAX),
+        ),
         ("Commands in a BATCH", count(limits.BATCH_COMMANDS_MAX)),
         ("Credit in a WATCH or a CREDIT", size(limits.WATCH_CREDIT_MAX)),
         ("Leases in a KEEPALIVE", count(limits.KEEPALIVE_LEASES_MAX)),

@@ -7,7 +7,7 @@ says so by one of the functions here, before its first one.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Protocol, TypeVar
 
 from quorate.primitives.errors import TooLarge
@@ -31,6 +31,16 @@ class GatheredStep(Protocol):
         self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
     ) -> Awaitable[Answer]:
         """The same for a query."""
+
+    @property
+    def may_branch(self) -> bool:
+        """Whether its primitive has partitions, and the transaction may use several."""
+
+    def branch(
+        self, keys: Sequence[bytes] | None, call: Callable[[int, list[int]], Awaitable[T]]
+    ) -> Awaitable[list[T]]:
+        """Makes a step of ``call`` for each partition with some of the ``keys``, or for all if that is None.
+        ``call`` gets the partition, and the indexes of its keys."""
 
     def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Makes a call that is no part of the transaction."""

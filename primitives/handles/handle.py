@@ -241,6 +241,9 @@ class ClientPort(Protocol):
         """The partitions that hold ``keys``, each with the indexes of its keys. Returns None if the primitive
         does not exist and ``create`` is False."""
 
+    def _slot_of(self, found: Resolved, partition: int) -> int:
+        """The slot of a partition."""
+
     def _locate(self, found: Resolved, key: bytes) -> tuple[int, int]:
         """The slot and the partition that hold a key."""
 
@@ -439,6 +442,11 @@ def has_event_loop() -> bool:
     except RuntimeError:  # Releases of anyio differ in the subclass.
         return False
     return True
+
+
+async def awaited(call: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+    """Makes a coroutine of a call, which begins only when that runs."""
+    return await call(*arguments)
 
 
 async def together(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:

@@ -305,6 +305,8 @@ async def until_current(ref: Reference, work: Callable[[], Awaitable[T]]) -> T:
 async def everywhere(port: ClientPort, ref: Reference, call: Callable[[int], Awaitable[T]]) -> list[T]:
     """Calls ``call`` for all partitions concurrently and returns the results; none if the primitive does not
     exist."""
+    if (step := port.gathering.step) is not None and step.may_branch:
+        return await step.branch(None, lambda number, _: call(number))
 
     async def work() -> list[T]:
         partitions = await port.partitions(ref)
@@ -324,6 +326,8 @@ async def by_partition(
     create: bool = False,
 ) -> list[T]:
     """Like :func:`everywhere`, for the partitions that hold ``keys``, each with the indexes of its keys."""
+    if (step := port.gathering.step) is not None and step.may_branch and keys:
+        return await step.branch(keys, call)
 
     async def work() -> list[T]:
         spread = await port.spread(ref, keys, create=create) if keys else None

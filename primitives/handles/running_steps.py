@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeUnknown, QuorateError, TooLarge
 from quorate.primitives.handles.gathering import Gathering, Request
-from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.handle import ClientPort, awaited
 from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.steps import NotApplied, Step, to_step
@@ -68,12 +68,15 @@ class RunningStep:
         "_options",
         "_port",
         "asked",
+        "branches",
         "correction",
         "error",
         "has_more",
+        "is_across",
         "is_overtaken",
         "key",
         "part",
+        "place",
         "ref",
         "result",
     )
@@ -112,6 +115,12 @@ class RunningStep:
         """Its call in the transaction."""
         self.key: bytes | None = None
         """The key that chooses the partition of its call, if that has one."""
+        self.is_across = False
+        """Whether its transaction may span groups."""
+        self.branches: list[RunningStep] | None = None
+        """If it uses several partitions: a step for each, which the transaction sends in its place."""
+        self.place: tuple[int, int] | None = None
+        """Of a branch: its partition, and how many the primitive has."""
         self.correction: Callable[[bytes | None], Awaitable[Request | None]] | None = None
         self.has_more = False
         """Whether it has said that its query will be followed by others."""
@@ -140,8 +149,30 @@ class RunningStep:
             # An etcd key space reads the rest at the revision of the step.
             if self.is_overtaken and self._failure is None and ref.type != EtcdMachine.TYPE:
                 raise self.too_large()
-            return self.outside(lambda: self._port.query(ref, op, args, body, key=key))
+            number = None if self.place is None else self.place[0]
+            return self.outside(lambda: self._port.query(ref, op, args, body, key=key, partition=number))
         return self._join(op, PartKind.QUERY, args, body, key)
+
+    @property
+    def may_branch(self) -> bool:
+        return self.is_across and bool(self.ref.spread) and self.part is None and self.branches is None
+
+    def branch(
+        self, keys: Sequence[bytes] | None, call: Callable[[int, list[int]], Awaitable[T]]
+    ) -> Awaitable[list[T]]:
+        found = self.ref.last
+        if found is None:
+            raise InvariantViolation("a step branches before its name is resolved")
+        positions: dict[int, list[int]] = {number: [] for number in range(found.spread) if keys is None}
+        for at, key in enumerate(keys or ()):
+            positions.setdefault(self._port._locate(found, key)[1], []).append(at)
+        self.branches = []
+        for number, own in positions.items():
+            branch = RunningStep(self._port, self._gathering, self._index, self._given)
+            branch._method, branch._arguments = awaited, (call, number, own)
+            branch._options, branch.place = _NO_OPTIONS, (number, found.spread)
+            self.branches.append(branch)
+        return _FOR_ALL
 
     def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         if self._failure is not None:
@@ -172,6 +203,8 @@ class RunningStep:
         return NotApplied(f"step {self._index + 1}, {self._step}, {what}; no step took effect", self._index)
 
     def _join(self, op: int, kind: int, args: list[Any], body: bytes, key: bytes | None) -> Pause:
+        if self.branches is not None:
+            raise self._failure or RuntimeError(f"{self._step} needs a second request, which was not sent")
         self.key = key
         self.part = tuple.__new__(Part, (0, self.ref.type, op, kind, args, body, None))
         return _FOR_ALL
@@ -224,6 +257,12 @@ class RunningStep:
         finally:
             gathering.step = None
 
+    def merge(self) -> None:
+        """Lets the method go on with the results of its branches, if it has any."""
+        if self.branches is not None:
+            errors = [branch.error for branch in self.branches if branch.error is not None]
+            self.go_on([branch.result for branch in self.branches], errors[0] if errors else None)
+
     def fail(self, answer: Answer) -> NotApplied:
         """Lets the method finish with the answer that has stopped the transaction. Returns the error."""
         failure = self._failure = self.unmet()
@@ -240,6 +279,8 @@ class RunningStep:
     def give_up(self) -> None:
         """Ends the method as if its request had no answer. So a grant that it releases counts as held."""
         self._failure = OutcomeUnknown("the transaction has ended without an answer to this step")
+        for branch in self.branches or ():
+            branch.give_up()
         while self.asked is not None:
             self.go_on(None, self._failure)
 
@@ -250,6 +291,8 @@ def running_steps(port: ClientPort, given: Sequence[Any], across_groups: bool) -
         raise TooLarge(f"a transaction of {len(given)} steps; at most {CALLS_MAX} are allowed")
     gathering = port.gathering
     steps = [RunningStep(port, gathering, index, one) for index, one in enumerate(given)]
+    for running in steps:
+        running.is_across = across_groups
     for running in steps[1:]:
         if across_groups and running.ref.namespace != steps[0].ref.namespace:
             raise running.refusal(
@@ -286,6 +329,8 @@ def begin(steps: list[RunningStep]) -> RunningStep | None:
             raise running.error
         if running.asked is None and running.result is False:
             raise running.unmet()
+        if running.branches is not None and (reading := begin(running.branches)) is not None:
+            return reading
     return None
 
 
@@ -355,8 +400,14 @@ def finish(steps: list[RunningStep], answer: Answer) -> None:
 
 
 def waiting(steps: list[RunningStep]) -> list[RunningStep]:
-    """The steps whose methods have not ended."""
-    return [running for running in steps if running.asked is not None]
+    """The steps whose methods have not ended, with branches in the place of their steps."""
+    found: list[RunningStep] = []
+    for running in steps:
+        if running.branches is not None:
+            found += waiting(running.branches)
+        elif running.asked is not None:
+            found.append(running)
+    return found
 
 
 def results(steps: list[RunningStep]) -> tuple[Any, ...]:

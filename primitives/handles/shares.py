@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.errors import Code, InvariantViolation, TooLarge
+from quorate.primitives.errors import Code, Deleted, InvariantViolation, TooLarge
 from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.reference import Resolved
 from quorate.primitives.handles.running_steps import RunningStep, encoded
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.registry import machines
-from quorate.primitives.wire.attempt_records import Share
+from quorate.primitives.wire.attempt_records import SLOTS_MAX, Share
+from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import Answer
-from quorate.primitives.wire.together import SEPARATOR
+from quorate.primitives.wire.together import SEPARATOR, shown_name
 from quorate.primitives.wire.transaction_records import Part, Partition, obstacle
 
 _LOCKS: Final = frozenset(type_ for type_, machine in machines().items() if machine.HOLDS_ONLY)
@@ -35,31 +37,26 @@ class Shares:
 
 
 def divide(port: ClientPort, steps: list[RunningStep]) -> Shares | None:
-    """Returns None if a primitive has to be looked up or created first. Raises ValueError or TooLarge, and
-    neither depends on where the cluster hashes the keys to."""
-    for running in steps:
-        if running.is_spread and running.key is None:
-            raise running.refusal(
-                "its keys are spread over partitions, so it must name a single key: give a step for each key"
-            )
+    """Returns None if a primitive has to be looked up or created first. Raises ValueError or TooLarge."""
     by_slot: dict[int, tuple[list[RunningStep], list[Part]]] = {}
-    for at, running in enumerate(steps):
+    by_primitive: dict[PrimitiveId, list[Part]] = {}
+    for running in steps:
         found, asked = running.ref.last, running.part
         if found is None or running.ref.primitive is None:
             return None
         if asked is None:
             raise InvariantViolation("a step waits without a request")
-        earlier = [one.part for one in steps[:at] if one.ref.primitive == found.primitive and one.part]
+        # By primitive, so that a refusal does not depend on where the cluster hashes the keys to.
+        earlier = by_primitive.setdefault(found.primitive, [])
         if reason := obstacle(OPERATIONS[asked.type], asked, earlier):
             raise running.refusal(reason)
-        slot: int = found.primitive.slot
-        partition: Partition | None = None
-        if found.spread and running.key is not None:
-            slot, number = port._locate(found, running.key)
-            partition = tuple.__new__(Partition, (found.primitive.slot, number))
+        earlier.append(asked)
+        slot, partition = _place(port, running, found)
         own, parts = by_slot.setdefault(slot, ([], []))
         own.append(running)
         parts.append(tuple.__new__(Part, (found.primitive.revision, *asked[1:-1], partition)))
+    if len(by_slot) > SLOTS_MAX:
+        raise TooLarge(f"a transaction over {len(by_slot)} slots; at most {SLOTS_MAX} are allowed")
     shares, size = Shares(), 0
     for _, slot in sorted([(_goes_last(share[0]), slot) for slot, share in by_slot.items()]):
         own, parts = by_slot[slot]
@@ -70,6 +67,22 @@ def divide(port: ClientPort, steps: list[RunningStep]) -> Shares | None:
     if size > REQUEST_BYTES_MAX:
         raise TooLarge(f"a transaction of {size} bytes; at most {REQUEST_BYTES_MAX} are allowed")
     return shares
+
+
+def _place(port: ClientPort, running: RunningStep, found: Resolved) -> tuple[int, Partition | None]:
+    if running.place is not None:
+        number, count = running.place
+        if count != found.spread:
+            name = shown_name(running.ref.name)
+            raise Deleted(f"{name} was deleted, and now exists with other partitions; repeat the call")
+        slot = port._slot_of(found, number)
+    elif not found.spread:
+        return found.primitive.slot, None
+    elif running.key is not None:
+        slot, number = port._locate(found, running.key)
+    else:
+        raise running.refusal("with partitions it needs several commands: give a step for each key")
+    return slot, tuple.__new__(Partition, (found.primitive.slot, number))
 
 
 def _goes_last(steps: list[RunningStep]) -> bool:

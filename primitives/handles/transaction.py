@@ -53,7 +53,7 @@ class Transaction(Taking):
         steps = self._steps
         try:
             if not are_resolved(steps):
-                await self._resolve(steps, has_keys=False)
+                await self._resolve(steps, has_keys=self._is_across)
             while (reading := begin(steps)) is not None:
                 await self._read_outside(reading)
             if asking := waiting(steps):
@@ -64,6 +64,10 @@ class Transaction(Taking):
                     finish(share, answer)
                 for reading in waiting(asking):
                     await self._read_outside(reading)
+            for running in steps if self._is_across else ():
+                running.merge()
+                if running.asked is not None:
+                    await self._read_outside(running)
         except BaseException:
             for running in steps:
                 running.give_up()

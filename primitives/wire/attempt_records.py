@@ -9,8 +9,9 @@ from quorate.primitives.wire.ids import SLOTS
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.operations import Body, Boolean, Bytes, Number, Operation, Space
 from quorate.primitives.wire.records import U64, Internal, Type, encode_internal
-from quorate.primitives.wire.transaction_records import CALLS_MAX
 
+SLOTS_MAX: Final = 64
+"""The slots of one transaction."""
 _ID_BYTES: Final = 24
 _SLOT: Final = Number("slot", 0, SLOTS - 1)
 _ATTEMPT: Final = Bytes("attempt", _ID_BYTES, _ID_BYTES)
@@ -36,7 +37,7 @@ COMMIT: Final = Operation(
     Number("number"),
     *_TICKET,
     each=(_SLOT,),
-    most=CALLS_MAX - 1,
+    most=SLOTS_MAX - 1,
     body=Body.VALUE,
     body_bytes_max=REQUEST_BYTES_MAX,
     deferred=True,

@@ -69,9 +69,9 @@ class Transacting:
         have the same key of :meth:`Client.together`, or all steps use one primitive. If that has partitions,
         all steps name the same single key, which needs feature level 13.
 
-        With ``across_groups=True`` (beta), the steps may use any primitives of one namespace, and any keys. A
-        step on a primitive with partitions names one key. That takes a round trip for each slot and one more,
-        and needs feature level 14. Each slot then has its own revision and events.
+        With ``across_groups=True`` (beta), the steps may use any primitives of one namespace, and any keys,
+        in up to 64 slots. That takes a round trip for each slot and one more, and needs feature level 14.
+        Each slot then has its own revision and events.
 
         A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 

@@ -57,6 +57,36 @@ async def test_all_steps_take_effect_or_none(client):
     assert await across(client, *reads, step(total.get)) == (*range(40), 5)
 
 
+@pytest.mark.slow
+async def test_calls_on_several_partitions_give_as_steps_what_they_give_alone(client):
+    def calls(name):
+        entries, names = client.map(f"map {name}", partitions=4), client.set(f"set {name}", partitions=4)
+        ranks, lists = client.sorted_map(f"sorted {name}", partitions=3), client.multimap(f"multimap {name}")
+        counts, items = client.counter_map(f"counts {name}", partitions=2), {key: key for key in range(30)}
+        return [
+            *[(one.put_many, items) for one in (entries, ranks)],
+            (entries.get_many, [29, 3, "missing", 7]),
+            (entries.get_many, []),
+            (names.add_all, range(9)),
+            (names.add_all, range(10)),
+            (names.discard_all, [1, 77, 78, 79]),
+            (lists.put, 1, 1),
+            (counts.add, 1, 1),
+            (ranks.first,),
+            *[(call,) for one in (entries, names, ranks, lists, counts) for call in (one.size, one.clear)],
+            (entries.size,),
+        ]
+
+    assert list(await across(client, *calls("within"))) == [await one[0](*one[1:]) for one in calls("alone")]
+    large, values = client.map("large", partitions=2), dict.fromkeys(range(12), bytes(100_000))
+    await across(client, step(large.put_many, values))
+    with pytest.raises(NotApplied):
+        await across(client, step(large.clear), step(client.value("none").compare_and_set, 1, 2))
+    assert await across(client, step(large.get_many, values)) == (values,)
+    with pytest.raises(quorate.TooLarge, match="65 slots"):
+        await across(client, step(client.map("wide", partitions=65).size))
+
+
 async def test_dicts_are_compared_in_any_order_of_their_keys_in_each_slot(client):
     values = [client.value(name) for name in "abc"]
     await across(client, *[step(value.set, {"x": 1, "y": 2}) for value in values])
@@ -90,7 +120,7 @@ async def test_a_refusal_names_the_remedy_and_changes_nothing(client):
         with pytest.raises(ValueError, match="across_groups=True"):
             await client.transact(*steps)
     with pytest.raises(ValueError, match="a step for each key"):
-        await across(client, add, step(entries.put_many, {"a": 1, "b": 2}))
+        await across(client, add, step(client.set("names").retain_all, ["a"]))
     with pytest.raises(ValueError, match="namespace"):
         await across(client, add, step(client.counter("total", namespace="other").get))
     with pytest.raises(quorate.TooLarge):

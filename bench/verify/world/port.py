@@ -282,11 +282,17 @@ class SimPort:
             found.setdefault(number, []).append(at)
         return sorted(found.items())
 
-    def _locate(self, found: Resolved, key: bytes) -> tuple[SlotId, int]:
+    def _salt(self) -> bytes:
         shard_map = self._owner.core.shard_map
         if shard_map is None:
             raise InvariantViolation("a name was resolved without a shard map")
-        return locate(shard_map.salt, found.primitive, found.spread, key)
+        return shard_map.salt
+
+    def _slot_of(self, found: Resolved, partition: int) -> SlotId:
+        return slot_of_partition(self._salt(), found.primitive, partition)
+
+    def _locate(self, found: Resolved, key: bytes) -> tuple[SlotId, int]:
+        return locate(self._salt(), found.primitive, found.spread, key)
 
     def clock_seconds(self) -> float:
         return self._owner.now_ms() / 1000

@@ -182,6 +182,7 @@ func getNamespace(m field, it *Namespace) {
 
 const transactRequestTarget = 1
 const transactRequestSteps = 2
+const transactRequestAcrossGroups = 3
 
 // Entry is the value of a key, with its revisions and expiry.
 type Entry[V any] struct {
