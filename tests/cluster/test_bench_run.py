@@ -8,10 +8,11 @@ import msgspec
 import pytest
 import trio
 
+from quorate.bench.load.runs.choices import pair_chooser
 from quorate.bench.load.runs.loader import MODULE, WORKLOADS, measure
-from quorate.bench.load.runs.operations import ENTRIES, entries, prepare
+from quorate.bench.load.runs.operations import ACCOUNTS, ENTRIES, entries, operation, prepare
 from quorate.bench.load.runs.quorate_subject import QUORATE, QUORATE_EMBEDDED, Embedded
-from quorate.bench.load.runs.recording import CUT_SHORT, LoaderArguments
+from quorate.bench.load.runs.recording import CUT_SHORT, LoaderArguments, key_names
 from quorate.bench.load.runs.results import Load, Shape, read
 from quorate.bench.load.runs.runner import Costs, LoadInterrupted, run_load
 from quorate.bench.load.runs.scenarios import fan_out
@@ -38,6 +39,22 @@ async def test_every_load_is_answered_without_an_error(node: Node, workload: str
     assert load.operations > 0
     assert load.errors == 0
     assert begun == [None]
+
+
+async def test_each_of_many_conflicting_transfers_takes_effect_once(node: Node) -> None:
+    shape = Shape(workload="transfer", callers=12, keys=4)
+    expected = dict.fromkeys(key_names(shape.keys), 0)
+    async with connect(node.url) as client:
+        with trio.fail_after(GUARD_S):
+            await prepare(client, shape)
+            async with trio.open_nursery() as nursery:
+                for caller in range(shape.callers):
+                    payer, payee = pair_chooser(shape, caller)()
+                    expected[payer] -= 1
+                    expected[payee] += 1
+                    nursery.start_soon(operation(client, node.url, shape, caller))
+        assert any(expected.values())
+        assert await client.map(ACCOUNTS).get_many(expected) == expected
 
 
 async def test_with_many_groups_each_has_a_partition(node: Node) -> None:

@@ -23,7 +23,7 @@ CLIENT_SECONDS: Final = 0.05
 """The timeout of a load grows by this for each client."""
 AT_ONCE: Final = 64
 """How many clients of a process make their first calls, or check their locks, at the same time."""
-_WRITE_EVERYWHERE: Final = ("write", "mixed", "counter-map", "multimap", "kv")
+_WRITE_EVERYWHERE: Final = ("write", "mixed", "counter-map", "multimap", "kv", "transfer")
 _READ_EVERYWHERE: Final = ("read", "read-sequential")
 """Workloads in which a caller's random keys may lead it to every group."""
 

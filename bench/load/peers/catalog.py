@@ -136,6 +136,7 @@ ETCD_WORKLOADS: Final = frozenset(
         "counter",
         "lock",
         "lock-contended",
+        "transfer",
         "sessions",
         "fanout",
         "recovery",

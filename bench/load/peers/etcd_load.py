@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any, Final
@@ -19,7 +19,7 @@ from quorate.bench.load.fleet.files import allow_clients
 from quorate.bench.load.peers.catalog import ETCD_WORKLOADS
 from quorate.bench.load.peers.loading import Side, board_of, measure_fanout, measure_recovery
 from quorate.bench.load.runs import loops
-from quorate.bench.load.runs.choices import Mixed, key_chooser, value_chooser
+from quorate.bench.load.runs.choices import Mixed, key_chooser, pair_chooser, value_chooser
 from quorate.bench.load.runs.loops import Operation
 from quorate.bench.load.runs.options import OPTIONS
 from quorate.bench.load.runs.recording import (
@@ -63,7 +63,8 @@ def key(prefix: str, name: str) -> bytes:
 
 async def prepare(client: Any, shape: Shape, prefix: str, preparation: Preparation) -> None:
     """Writes every key once."""
-    value, put = value_chooser(shape), client.transactions.put
+    value: Callable[[], bytes] = (lambda: b"0") if shape.workload == "transfer" else value_chooser(shape)
+    put = client.transactions.put
 
     def write(names: Sequence[str]) -> Any:
         return client.transaction(
@@ -111,8 +112,31 @@ def operation(client: Any, target: str, shape: Shape, caller: int, prefix: str) 
         "mixed": Mixed(shape, caller, read, write),
         "lock-contended": lock,
         "sessions": session,
+        "transfer": _transfer(client, shape, caller, prefix),
     }
     return operations[shape.workload]
+
+
+def _transfer(client: Any, shape: Shape, caller: int, prefix: str) -> Operation:
+    """One request reads both balances. A failed comparison returns the new ones, so a retry needs no read."""
+    next_pair, steps = pair_chooser(shape, caller), client.transactions
+
+    async def transfer() -> None:
+        reads = [steps.get(key(prefix, name)) for name in next_pair()]
+        _, found = await client.transaction(compare=[], success=reads, failure=[])
+        is_done = False
+        while not is_done:
+            [(_, payer)], [(_, payee)] = found
+            is_done, found = await client.transaction(
+                compare=[steps.value(account.key) == account.value for account in (payer, payee)],
+                success=[
+                    steps.put(payer.key, b"%d" % (int(payer.value) - 1)),
+                    steps.put(payee.key, b"%d" % (int(payee.value) + 1)),
+                ],
+                failure=reads,
+            )
+
+    return transfer
 
 
 async def fan_out(client: Any, arguments: LoaderArguments) -> Load:

@@ -30,6 +30,17 @@ def key_chooser(shape: Shape, caller: int) -> Callable[[], str]:
     return lambda: names[bisect_left(weights, draw() * weights[-1])]
 
 
+def pair_chooser(shape: Shape, caller: int) -> Callable[[], tuple[str, str]]:
+    """A function that returns the two different keys of the caller's next transfer."""
+    draw, names, count = random.Random(caller).random, key_names(shape.keys), shape.keys
+
+    def choose() -> tuple[str, str]:
+        first = int(draw() * count)
+        return names[first], names[(first + 1 + int(draw() * (count - 1))) % count]
+
+    return choose
+
+
 @lru_cache(1)
 def _cumulative_weights(count: int) -> Sequence[float]:
     return array("d", accumulate(rank**-ZIPF_EXPONENT for rank in range(1, count + 1)))

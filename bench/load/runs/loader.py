@@ -64,6 +64,7 @@ CALLS: Final = (
     "tree",
     "kv",
     "transaction",
+    "transfer",
 )
 """Workloads in which each caller repeats one operation."""
 SCENARIOS: Final = {

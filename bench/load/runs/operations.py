@@ -5,13 +5,14 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from quorate.bench.load.runs.choices import Mixed, key_chooser, value_chooser
+from quorate.bench.load.runs.choices import Mixed, key_chooser, pair_chooser, value_chooser
 from quorate.bench.load.runs.loops import Operation
 from quorate.bench.load.runs.recording import batch_keys, key_name, key_names, value_of
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.targets.names import Prefixed, caller_name
 from quorate.bench.load.targets.preparation import ON_ENTRIES, Preparation
 from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, together
+from quorate.primitives.handles.steps import NotApplied
 from quorate.primitives.types.group.handle import Membership
 from quorate.primitives.types.kv.handle import Check, Put
 from quorate.primitives.types.kv.machine import STEPS_MAX
@@ -22,6 +23,7 @@ from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 
 ENTRIES: Final = "bench-entries"
+ACCOUNTS: Final = "bench-accounts"
 WRITES_OF_TEN: Final = 1
 """Writers among ten holders of the read-write lock."""
 PERMITS: Final = 8
@@ -47,6 +49,9 @@ async def prepare(
             entries(client, shape) if shape.workload in ON_ENTRIES else client.sorted_map("bench-sorted")
         )
         await fill(shape, lambda keys: target.put_many({key: value() for key in keys}), most)
+    elif shape.workload == "transfer":
+        accounts = entries(client, shape, name=ACCOUNTS)
+        await fill(shape, lambda keys: accounts.put_many(dict.fromkeys(keys, 0)), _BARE_KEYS)
     elif shape.workload == "counter":
         counter = client.counter("bench-count")
         await call(lambda: counter.set(0))
@@ -70,13 +75,13 @@ async def prepare(
         await fill(shape, lambda keys: settings.transact([], [Put(key, value()) for key in keys]), most)
 
 
-def entries(client: Openers, shape: Shape, read: ReadLevel = LINEARIZABLE) -> Map:
+def entries(client: Openers, shape: Shape, read: ReadLevel = LINEARIZABLE, *, name: str = ENTRIES) -> Map:
     """The map of all entries. It has the default number of partitions, or one for each group if there are
     more."""
     if shape.groups <= PARTITIONS_DEFAULT:
-        return client.map(ENTRIES, read=read)
+        return client.map(name, read=read)
     partitions = min(PARTITIONS_MAX, shape.groups)
-    return client.map(f"{ENTRIES}-{partitions}", partitions=partitions, read=read)
+    return client.map(f"{name}-{partitions}", partitions=partitions, read=read)
 
 
 def operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str = "") -> Operation:
@@ -105,6 +110,7 @@ def operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str 
         "tree": _grow,
         "kv": _transact,
         "transaction": _change_three,
+        "transfer": _transfer,
     }
     if shape.workload == "sessions":
         return _session(url, shape, caller, prefix)
@@ -297,6 +303,27 @@ def _change_three(client: Openers, shape: Shape, caller: int) -> Operation:
     draw, value = random.Random(caller).random, value_of(shape)
     keys, count = key_names(shape.keys), shape.keys
     return lambda: shop.transact((put, keys[int(draw() * count)], value), (add, -1), (append, caller))
+
+
+def _transfer(client: Openers, shape: Shape, caller: int) -> Operation:
+    accounts, next_pair = entries(client, shape, name=ACCOUNTS), pair_chooser(shape, caller)
+
+    async def transfer() -> None:
+        payer, payee = pair = next_pair()
+        while True:
+            had = await accounts.get_many(pair)
+            try:
+                await client.transact(
+                    (accounts.compare_and_set, payer, had[payer], had[payer] - 1),
+                    (accounts.compare_and_set, payee, had[payee], had[payee] + 1),
+                    across_groups=True,
+                )
+                return
+            except NotApplied as error:
+                if error.__cause__ is not None:  # The map refused the step, so a retry would fail too.
+                    raise
+
+    return transfer
 
 
 def _session(url: str, shape: Shape, caller: int, prefix: str) -> Operation:

@@ -66,6 +66,8 @@ def check_options(shape: Shape) -> None:
         if name in given and shape.workload not in _ON_ENTRIES:
             remedy = f"choose from the workloads {', '.join(_ON_ENTRIES)}"
             raise ValueError(f"{flag(name)} does not apply to {shape.workload}; {remedy}")
+    if shape.workload == "transfer" and shape.keys < 2:
+        raise ValueError(f"--keys {shape.keys}: a transfer needs two keys; choose at least 2")
     if not 1 <= processes <= PROCESSES_MAX:
         raise ValueError(f"--processes {processes}: expected 1 to {PROCESSES_MAX}")
     has_independent_callers = (workload.spreads or workload.at_rate) and not workload.holds

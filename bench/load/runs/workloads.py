@@ -156,6 +156,11 @@ WORKLOADS: Final[dict[str, Workload]] = {
         unit="transactions",
         has_values=True,
     ),
+    "transfer": Workload(
+        title="read the balances of two random ones of the existing keys, and move 1 between them in a"
+        " transaction that checks both; a conflict starts it again",
+        unit="transfers",
+    ),
     "fanout": Workload(
         title="an event reaches one of 1,000 watchers, each with its own connection; callers are writers, and"
         " a latency is that of a put until the last watcher has its event",

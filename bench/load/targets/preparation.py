@@ -26,7 +26,7 @@ TASKS_WAITING: Final = 10_000
 """Tasks that wait in a work queue all the time."""
 ON_ENTRIES: Final = ("write", "read", "read-sequential", "mixed", "sessions")
 """Workloads that share the map of all entries."""
-_WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sorted-set", "kv")
+_WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sorted-set", "kv", "transfer")
 
 
 def prepared_keys(shape: Shape) -> int:

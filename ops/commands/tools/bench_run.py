@@ -136,8 +136,8 @@ def run(
     workloads
         The workloads: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, counter-map,
-        multimap, sorted-map, sorted-set, tree, log, kv, transaction, fanout, sessions, recovery, values,
-        hold, hold-kill or hold-restart.
+        multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, fanout, sessions, recovery,
+        values, hold, hold-kill or hold-restart.
     callers
         Number of concurrent calls. Default: depends on the workload.
     clients

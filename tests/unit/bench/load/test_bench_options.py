@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import zlib
 from collections import Counter
+from itertools import permutations
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from quorate.bench.load.runs.choices import Mixed, key_chooser, recorder, value_chooser
-from quorate.bench.load.runs.options import DEFAULTS, OPTIONS, with_options
+from quorate.bench.load.runs.choices import Mixed, key_chooser, pair_chooser, recorder, value_chooser
+from quorate.bench.load.runs.options import DEFAULTS, OPTIONS, check_options, with_options
 from quorate.bench.load.runs.plan import shapes
-from quorate.bench.load.runs.recording import LoaderArguments, Seen
+from quorate.bench.load.runs.recording import LoaderArguments, Seen, key_names
 from quorate.bench.load.runs.results import Shape
 
 MIXED = Shape(workload="mixed", callers=8, keys=3)
@@ -64,3 +65,10 @@ def test_each_caller_runs_in_exactly_one_process(clients: int) -> None:
     parts = [LoaderArguments(target="t", shape=shape, seconds=1.0, warm_up=0.0, worker=n) for n in range(3)]
     assert sorted(caller for part in parts for caller, _ in part.own_callers) == list(range(8))
     assert sum(len(part.own_clients) for part in parts) == max(clients, 3)
+
+
+def test_a_transfer_is_between_any_two_different_keys() -> None:
+    choose = pair_chooser(Shape(workload="transfer", callers=1, keys=3), 0)
+    assert {choose() for _ in range(100)} == set(permutations(key_names(3), 2))
+    with pytest.raises(ValueError, match="--keys 1: a transfer needs two keys"):
+        check_options(Shape(workload="transfer", callers=1, keys=1))

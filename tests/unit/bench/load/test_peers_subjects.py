@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+from base64 import b64decode, b64encode
 from itertools import pairwise
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import msgspec
 import pytest
 
 from quorate.bench.harness.launcher import environment
+from quorate.bench.harness.servers import ask
 from quorate.bench.load.peers.catalog import (
     ETCD_NATIVE_WORKLOADS,
     SUBJECTS,
@@ -111,6 +113,29 @@ def test_a_second_of_writes_on_the_real_servers(subject: Subject, nodes: int, tm
     assert load.errors == 0
     assert 0.9 < load.seconds < 60
     assert 0 < load.p50_ms <= load.p99_ms <= load.longest_ms * 1.001
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("name", ["etcd", "etcd-native"])
+def test_conflicting_transfers_on_etcd_keep_the_sum_and_count_only_commits(name: str, tmp_path: Path) -> None:
+    subject = BY_NAME[name]
+    if (reason := subject.missing()) is not None:
+        pytest.skip(reason)
+    cluster = subject.start(tmp_path / "cluster", 1, 1)
+    try:
+        command = subject.load(cluster, Shape(workload="transfer", callers=8, nodes=1, keys=4), 0.5, 0.0)
+        done = subprocess.run(
+            command, capture_output=True, text=True, env=environment(), timeout=90, check=False
+        )
+        assert done.returncode == 0, done.stderr
+        first, end = (b64encode(key).decode() for key in (b"bench/entries/", b"bench/entries0"))
+        accounts = ask(f"http://{cluster.target}/v3/kv/range", {"key": first, "range_end": end})["kvs"]
+    finally:
+        cluster.stop()
+    load = msgspec.json.decode(done.stdout.splitlines()[-1], type=Load)
+    assert load.errors == 0
+    assert sum(int(b64decode(account["value"])) for account in accounts) == 0
+    assert sum(int(account["version"]) - 1 for account in accounts) == 2 * load.operations > 0
 
 
 @pytest.mark.cluster

@@ -31,6 +31,7 @@ var workloads = map[string]maker{
 	"lock":            locks(func(caller int) int { return caller }),
 	"lock-contended":  locks(func(int) int { return 0 }),
 	"sessions":        sessions,
+	"transfer":        transfers,
 }
 
 // special has the workloads that are more than repeated calls.
@@ -54,10 +55,14 @@ func names() []string {
 // prepare writes every key once, in transactions of 100 operations.
 func prepare(ctx context.Context, client *clientv3.Client, s shape) error {
 	batch := max(1, min(100, 1_000_000/(s.valueBytes+64)))
+	value := s.nextValue
+	if s.workload == "transfer" {
+		value = func() string { return "0" }
+	}
 	for low := 0; low < s.keys; low += batch {
 		puts := []clientv3.Op{}
 		for n := low; n < min(low+batch, s.keys); n++ {
-			puts = append(puts, clientv3.OpPut(key(n), s.nextValue()))
+			puts = append(puts, clientv3.OpPut(key(n), value()))
 		}
 		if _, err := client.Txn(ctx).Then(puts...).Commit(); err != nil {
 			return err
@@ -121,6 +126,48 @@ func increments(_ context.Context, client *clientv3.Client, _ shape, _ int) (cal
 		}, concurrency.WithAbortContext(ctx))
 		return err
 	}, nil
+}
+
+// transfers moves 1 between two keys. One request reads both balances. A failed comparison returns the new ones, so
+// a retry needs no read.
+func transfers(_ context.Context, client *clientv3.Client, s shape, caller int) (call, error) {
+	if s.keys < 2 {
+		return nil, fmt.Errorf("-keys %d: a transfer needs two keys; choose at least 2", s.keys)
+	}
+	draw := rand.New(rand.NewSource(int64(caller)))
+	return func(ctx context.Context) error {
+		payer := draw.Intn(s.keys)
+		payee := (payer + 1 + draw.Intn(s.keys-1)) % s.keys
+		gets := []clientv3.Op{clientv3.OpGet(key(payer)), clientv3.OpGet(key(payee))}
+		found, err := client.Txn(ctx).Then(gets...).Commit()
+		for err == nil {
+			found, err = tryTransfer(client.Txn(ctx), found, gets)
+			if err == nil && found.Succeeded {
+				break
+			}
+		}
+		return err
+	}, nil
+}
+
+// tryTransfer moves 1 if both balances are still those in read. Otherwise it runs gets.
+func tryTransfer(txn clientv3.Txn, read *clientv3.TxnResponse, gets []clientv3.Op) (*clientv3.TxnResponse, error) {
+	var unchanged []clientv3.Cmp
+	var puts []clientv3.Op
+	for at, change := range []int{-1, 1} {
+		found := read.Responses[at].GetResponseRange().Kvs
+		if len(found) != 1 {
+			return nil, fmt.Errorf("a key that was written is not there")
+		}
+		name, value := string(found[0].Key), string(found[0].Value)
+		balance, err := strconv.Atoi(value)
+		if err != nil {
+			return nil, err
+		}
+		unchanged = append(unchanged, clientv3.Compare(clientv3.Value(name), "=", value))
+		puts = append(puts, clientv3.OpPut(name, strconv.Itoa(balance+change)))
+	}
+	return txn.If(unchanged...).Then(puts...).Else(gets...).Commit()
 }
 
 // locks acquires and releases a lock by etcd's recipe, with a session for each caller.
