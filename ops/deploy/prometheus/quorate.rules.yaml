@@ -40,6 +40,13 @@ groups:
         annotations:
           summary: "{{ $value }} groups on {{ $labels.instance }} have no leader, so their calls wait"
           runbook: docs/runbook.md#quorategroupswithoutleader
+      - alert: QuorateReservationStuck
+        expr: sum by (job, namespace, waits_for) (quorate_stuck_reservations) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "transactions wait for group {{ $labels.waits_for }}, and block the data that they have reserved"
+          runbook: docs/runbook.md#quoratereservationstuck
       - alert: QuoratePeerDisconnected
         expr: quorate_peer_connected == 0
         for: 2m

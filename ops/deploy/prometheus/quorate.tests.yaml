@@ -66,6 +66,20 @@ tests:
               summary: "3 groups on n1 have no leader, so their calls wait"
               runbook: docs/runbook.md#quorategroupswithoutleader
   - interval: 1m
+    input_series:  # The alert outlasts a leader change in the group with the reserved data.
+      - {series: 'quorate_stuck_reservations{instance="n1",job="quorate",group="1",waits_for="3"}', values: '2 stale'}
+      - {series: 'quorate_stuck_reservations{instance="n2",job="quorate",group="1",waits_for="3"}', values: '_ 2 stale'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: QuorateReservationStuck, exp_alerts: []}
+      - eval_time: 1m
+        alertname: QuorateReservationStuck
+        exp_alerts:
+          - exp_labels: {job: quorate, waits_for: "3", severity: critical}
+            exp_annotations:
+              summary: "transactions wait for group 3, and block the data that they have reserved"
+              runbook: docs/runbook.md#quoratereservationstuck
+      - {eval_time: 2m, alertname: QuorateReservationStuck, exp_alerts: []}
+  - interval: 1m
     input_series:
       - {series: 'quorate_peer_connected{instance="n1",job="quorate",peer="n2"}', values: '1 0x10'}
     alert_rule_test:

@@ -6,6 +6,7 @@ Frontends gather the facts and show the findings. The planner may import this fo
 - ``readiness.py``: whether one node serves
 - ``copies.py``, ``progress.py``: whether each group could lose a host
 - ``waits.py``: which node a command is waiting for
+- ``reservations.py``: which group a stuck transaction is waiting for
 - ``wording.py``: the output
 - ``verdict.py``: collects the findings of the other files, each of which has one subject
 """

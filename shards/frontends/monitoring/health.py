@@ -11,6 +11,7 @@ from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
 from quorate.shards.engine.health.readiness import Check, groups_to_replace, is_ready
+from quorate.shards.engine.health.reservations import reservation_warnings
 from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
 from quorate.shards.replica.system.quotas import quotas, reached
 from quorate.shards.replica.system.state import GROUPS_NAMED_MAX
@@ -156,6 +157,8 @@ def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
             warnings.append(
                 f"the alarm {raised} blocks writes at its etcd API {address}; `etcdctl alarm disarm` ends it"
             )
+    if node.engine.shard_map is not None:
+        warnings += reservation_warnings(node.engine.groups.values(), node.engine.shard_map)
     settings = {} if node.engine.cluster is None else node.engine.cluster.settings
     limits = quotas(settings)  # A limit that was removed counts as reached until the next count.
     full = {

@@ -24,6 +24,7 @@ from quorate.raftgroup.types import Role
 from quorate.router.wire.status import Backup, Database
 from quorate.shards.engine.admin.status import ROLES
 from quorate.shards.engine.health.readiness import is_ready
+from quorate.shards.engine.health.reservations import STUCK_MS, stuck_reservations
 from quorate.shards.engine.health.wording import Reason
 from quorate.shards.frontends.monitoring.health import node_checks
 from quorate.shards.frontends.monitoring.measured import ApiCounts, CertificateNews, MeasuredNode, OnDatabase
@@ -186,6 +187,16 @@ def _differing(now: Measurement) -> list[Sample]:
         for found in now.engine.replica_comparisons.differing()[:GROUPS_LISTED_MAX]
         for node in found["nodes"]
     ]
+
+
+def _stuck(now: Measurement) -> list[Sample]:
+    stuck = stuck_reservations(now.engine.groups.values(), now.engine.shard_map)
+    samples: list[Sample] = [
+        ((str(group), str(decider)), count)
+        for decider, counts in sorted(stuck.items())
+        for group, count in sorted(counts.items())
+    ]
+    return samples[:GROUPS_LISTED_MAX]
 
 
 def _slots(now: Measurement) -> int:
@@ -442,6 +453,14 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         "Calls that wait for a lock, a permit or another grant, in the groups that this node leads.",
         lambda now: now.groups.waiting,
         notes="Shows contention.",
+    ),
+    Family(
+        "stuck_reservations",
+        f"Transactions' reservations older than {STUCK_MS // 1000} s, in the groups that this node leads.",
+        _stuck,
+        ("group", "waits_for"),
+        notes="`group` has the reserved data, and the group `waits_for` decides the transaction. It has no "
+        "sample while nothing is stuck. Alert if one stays.",
     ),
     Family(
         "queued_commands",

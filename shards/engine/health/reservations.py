@@ -1,0 +1,55 @@
+"""Finds the reservations of transactions across groups that are stuck, and the groups that they wait for.
+
+The node words the finding itself, as one of its warnings, so the ``status`` of older releases prints it too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.router.shardmap import ShardMap
+from quorate.shards.engine.health.wording import join_names, name_groups
+from quorate.shards.replica.group.group_driver import GroupDriver
+
+STUCK_MS: Final = 5000
+"""A healthy cluster ends each reservation sooner, even that of a dead client."""
+WARNINGS_MAX: Final = 16
+
+
+def stuck_reservations(
+    drivers: Iterable[GroupDriver], shard_map: ShardMap | None
+) -> dict[GroupId, dict[GroupId, int]]:
+    """Counts them by deciding group, and then by the group of the reserved data. Only leaders count, since a
+    follower may not have applied a reservation's end yet."""
+    found: dict[GroupId, dict[GroupId, int]] = {}
+    for driver in drivers:
+        applier = driver.applying.opened
+        if applier is None or shard_map is None or not driver.leads:
+            continue
+        for slot, reserved in applier.across.reservations.slots.items():
+            if applier.slots.is_frozen(slot):  # It waits for its move, which has its own finding.
+                continue
+            moved = applier.slots.moved.get(slot)
+            now_ms = applier.log_time_ms + (0 if moved is None else moved.offset_ms)
+            for reservation in reserved.held.values():
+                if now_ms - reservation.prepared_ms >= STUCK_MS:
+                    counts = found.setdefault(shard_map.group(reservation.decider), {})
+                    counts[driver.group] = counts.get(driver.group, 0) + 1
+    return found
+
+
+def reservation_warnings(drivers: Iterable[GroupDriver], shard_map: ShardMap) -> list[str]:
+    """Returns a warning for each deciding group. It has no count or age: the text becomes an alert's label,
+    and each change would restart that alert."""
+    stuck = stuck_reservations(drivers, shard_map)
+    warnings = []
+    for decider in sorted(stuck)[:WARNINGS_MAX]:
+        nodes = sorted(shard_map.nodes[node].name for _, node in shard_map.groups[decider].replicas)
+        warnings.append(
+            f"a transaction's reservation blocks data in {name_groups(sorted(stuck[decider])).lower()}, and "
+            f"waits for group {decider} on {join_names(nodes)}; check that those nodes are up and connected, "
+            "and see docs/runbook.md#quoratereservationstuck"
+        )
+    return warnings
