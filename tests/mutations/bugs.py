@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.mutations import (
+    across_groups,
     batches,
     databases,
     elections,
@@ -40,6 +41,7 @@ PARTS = (
     parties,
     key_spaces,
     transactions,
+    across_groups,
     databases,
     nopaxos,
     unsent,

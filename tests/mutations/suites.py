@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.bench.verify.world.outcomes import judge
-from quorate.bench.verify.world.run import Setting, run_seed
+from quorate.bench.verify.world.run import Setting, World, run_seed
+from quorate.bench.verify.world.target import Fault
 from tests.simulation.bare_replicas import run_bare
 
 ROOT: Final = Path(__file__).parents[2]
@@ -60,11 +61,24 @@ def _units(*names: str) -> Files:
 
 _ALONE: Final = Setting(groups=1, fault_ms=4000)
 _LOCK: Final = Setting(workloads=("lock",), groups=1, fault_ms=6000)
+_BANK: Final = Setting(workloads=("bank",), nodes=2, replicas=1, heal_ms=20_000)
 _AWAY: Final = Setting(workloads=("counter", "register"), groups=1, faults=("crash", "isolate", "split"))
 
 
 def _of(name: str) -> Setting:
     return replace(_ALONE, workloads=(name,))
+
+
+def run_paused_bank(session_ms: int, number: int) -> World:
+    """Pauses all clients again and again, for longer than a reservation lasts. Drawn faults seldom hit the
+    few milliseconds between a transaction's rounds."""
+    setting = replace(_BANK, fault_ms=30_000, sessions_ms=(session_ms,))
+    plan = tuple(
+        Fault(at_ms, "client", 0, {"pick": pick, "how": "pause", "length_ms": 4000})
+        for at_ms in range(1600, setting.fault_ms, 4150)
+        for pick in range(setting.clients)
+    )
+    return run_seed(number, setting, plan=plan)
 
 
 def _on_database(*faults: str, **others: Any) -> Seeds:
@@ -223,6 +237,9 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "fencing": _judged(
         Setting(workloads=("fencing",), groups=1, sessions_ms=(1000,), fault_ms=5000, faults=("client",))
     ),
+    "bank": _world(replace(_BANK, faults=(), fault_ms=3000)),
+    "bank-paused": Seeds(partial(run_paused_bank, 10_000)),
+    "bank-expired": Seeds(partial(run_paused_bank, 1000)),
     "names": _world(Setting(workloads=("names",), callers=3, groups=3)),
     "tokens": _world(Setting(workloads=("tokens",), callers=3, groups=3)),
     # Reads and watches.

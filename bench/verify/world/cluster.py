@@ -8,6 +8,7 @@ from functools import partial
 from random import Random
 from typing import Final
 
+from quorate.bench.verify.world.attempts import has_attempts, leftovers
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.nodes import Ledgers, SimNode
@@ -265,6 +266,10 @@ class Cluster(Hosts[bytes, SimNode]):
         hash."""
         return self.has_formed() and all(len(self._positions(group)) == 1 for group in self.groups)
 
+    def has_no_attempts(self) -> bool:
+        """Whether all transactions across groups have ended."""
+        return not any(has_attempts(node.engine) for node in self.up.values())
+
     def has_no_sessions(self) -> bool:
         """Whether no replica has a session left."""
         return not any(
@@ -295,8 +300,14 @@ class Cluster(Hosts[bytes, SimNode]):
                 raise InvariantViolation(f"group {group}: replicas at the same index differ in their state")
 
     def check_end(self) -> None:
-        """Checks the hashes, and that each slot has the owner that the shard map names."""
+        """Checks the hashes, that no transaction has left rows, and that slots are where the shard map
+        says."""
         self.check_hashes()
+        for node in self.up.values():
+            for group, driver in node.engine.groups.items():
+                for slot, what in leftovers(node.disk.live.state(group, driver.epoch).rows):
+                    if slot in driver.applier.slots.epochs:
+                        raise InvariantViolation(f"group {group}: a {what} is left in slot {slot}")
         state, owners = self.state, self.ledgers.slots.owners
         if state is None:
             return

@@ -13,6 +13,7 @@ from typing import Final, Protocol
 
 from xxhash import xxh3_64_intdigest
 
+from quorate.bench.verify.world.attempts import check_finishes
 from quorate.bench.verify.world.clock import Action, Clock, Heap, Seed, Trace
 from quorate.bench.verify.world.disk import Disk, SimBatch, SimStore, SimSyncer
 from quorate.bench.verify.world.failpoints import Died, Failpoints
@@ -308,6 +309,7 @@ class SimNode:
         self._ledgers.of(group).sent(message, self.disk.durable, self.disk.live, settled=self.store.settled)
 
     def _check(self) -> None:
+        check_finishes(self.engine)
         for group, driver in self.engine.groups.items():
             replica = driver.replica
             now = (

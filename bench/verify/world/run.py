@@ -117,6 +117,7 @@ class World:
         for client in self.clients:
             client.close()
         self._demand("every session ends", deadline, self.cluster.has_no_sessions)
+        self._demand("every transaction ends", deadline, self.cluster.has_no_attempts)
         self._demand("replicas converge", deadline, self.cluster.has_converged)
         self.cluster.check_end()
         self.trace("world", f"done: {self.calls} calls\n{self.cluster.report()}")

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from xxhash import xxh3_64_intdigest
 
+from quorate.bench.verify.world.attempts import has_attempts
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.cluster import START_MS, draw_settings
 from quorate.bench.verify.world.database.connection import Conditions
@@ -220,6 +221,10 @@ class DatabaseCluster(Hosts[bytes, Any]):
     @property
     def _serving(self) -> list[ActiveNode]:
         return [one.node for one in self.processes.values() if one.node is not None and one.node.engine.ready]
+
+    def has_no_attempts(self) -> bool:
+        """Whether all transactions across groups have ended."""
+        return not any(has_attempts(node.engine) for node in self._serving)
 
     def has_no_sessions(self) -> bool:
         """Whether a node serves, and has no session left."""

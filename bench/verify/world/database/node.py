@@ -6,6 +6,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Final
 
+from quorate.bench.verify.world.attempts import check_finishes
 from quorate.bench.verify.world.clock import Action, Clock, Heap
 from quorate.bench.verify.world.nodes import ROUNDS_A_MS_MAX, ClientEnd
 from quorate.primitives.errors import InvariantViolation
@@ -92,6 +93,7 @@ class ActiveNode:
         if self._rounds > ROUNDS_A_MS_MAX:
             raise InvariantViolation("the engine runs round after round for nothing")
         effects = self.engine.round(self._send)
+        check_finishes(self.engine)
         self._send(effects)
         if self.clients is not None:
             for connection in effects.close:

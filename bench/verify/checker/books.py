@@ -1,0 +1,106 @@
+"""Judges the calls of the workload ``bank``.
+
+An account is one int that starts at 0. Its low bits count its changes, and the others are its balance. So
+each result names a version. Each transfer has an amount of its own, and stores a receipt. If its caller got
+no answer, the receipt shows whether it took effect, and the difference between two versions shows when.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from quorate.bench.verify.checker.serial import Access, disorder
+
+VERSIONS: Final = 1 << 20
+"""An account's value is its balance times this, plus its version."""
+
+
+@dataclass(slots=True)
+class Booking:
+    """One call at the bank."""
+
+    label: str
+    begun_ms: int
+    changes: dict[str, int] = field(default_factory=dict)
+    """The money that it adds to each account. A plain write adds 0."""
+    checked: dict[str, int] = field(default_factory=dict)
+    """By lock, the token that fences it."""
+    granted: dict[str, int] = field(default_factory=dict)
+    """By lock, the token that it got."""
+    values: dict[str, int] = field(default_factory=dict)
+    """By account, the value that it read or wrote."""
+    ended_ms: int | None = None
+    """None: it has no result."""
+    is_refused: bool = False
+    """Its error promises that it took no effect."""
+
+    @property
+    def amount(self) -> int:
+        """The money that it transfers, if any."""
+        return max(self.changes.values(), default=0)
+
+
+@dataclass(frozen=True, slots=True)
+class Books:
+    """The state of a bank at one moment."""
+
+    values: Mapping[str, int]
+    """Of all accounts."""
+    receipts: Mapping[int, Mapping[str, int]]
+    """The changes of each transfer, by its amount."""
+
+    def imbalances(self) -> Iterator[str]:
+        """Describes each account whose balance differs from its receipts. Without any, the sum is 0."""
+        for account, value in self.values.items():
+            due = sum(changes.get(account, 0) for changes in self.receipts.values())
+            if value // VERSIONS != due:
+                yield f"a transfer took effect in part: {account} has {value // VERSIONS}, its receipts {due}"
+
+
+def violations(calls: Sequence[Booking], books: Books) -> Iterator[str]:
+    """Describes the results that no correct cluster gives. ``books`` were read after all calls."""
+    for call in calls:
+        if call.is_refused and call.amount in books.receipts:
+            yield f"a refused transfer has a receipt: {call}"
+        if call.amount and call.ended_ms is not None and call.amount not in books.receipts:
+            yield f"an acknowledged transfer has no receipt: {call}"
+        total = sum(value // VERSIONS for value in call.values.values())
+        if total and len(call.values) == len(books.values):
+            yield f"a read of all accounts has the wrong sum: {call}"
+    yield from books.imbalances()
+    done = [call for call in calls if call.ended_ms is not None or call.amount in books.receipts]
+    unsure = [call for call in calls if call.ended_ms is None and not call.amount and not call.is_refused]
+    least, more = (Counter(account for call in some for account in call.changes) for some in (done, unsure))
+    for account, value in books.values.items():
+        if not 0 <= value % VERSIONS - least[account] <= more[account]:
+            wanted = f"{least[account]} to {least[account] + more[account]}"
+            yield f"{account} has changed {value % VERSIONS} times, not {wanted}"
+    yield from _misordered(done, books)
+
+
+def _misordered(done: Sequence[Booking], books: Books) -> Iterator[str]:
+    balances = {(account, 0): 0 for account in books.values}
+    for call in done:
+        for account, value in call.values.items():
+            balance, version = divmod(value, VERSIONS)
+            before = [(version - 1, balance - call.changes[account])] if account in call.changes else []
+            for at, seen in ((version, balance), *before):
+                if (other := balances.setdefault((account, at), seen)) != seen:
+                    yield f"version {at} of {account} has the balances {other} and {seen}: {call}"
+    placed: dict[int, dict[str, int]] = {}
+    for (account, version), balance in balances.items():
+        if change := balance - balances.get((account, version - 1), balance):
+            placed.setdefault(abs(change), {})[account] = version
+            if books.receipts.get(abs(change), {}).get(account) != change:
+                yield f"version {version} of {account} adds {change}, which no receipt explains"
+    accesses = []
+    for call in done:
+        reads, writes = dict(call.checked), call.granted | placed.get(call.amount, {})
+        for account, value in call.values.items():
+            (writes if account in call.changes else reads)[account] = value % VERSIONS
+        accesses.append(Access(call.label, call.begun_ms, call.ended_ms, reads, writes))
+    if found := disorder(accesses):
+        yield found

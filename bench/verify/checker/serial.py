@@ -1,0 +1,70 @@
+"""Checks strict serializability across keys, for calls that know the versions which they read and wrote.
+
+The versions order the calls on each key: a write, its readers, the next write. Real time puts a call before
+each one that began after its end. One serial order explains all results exactly if these orders together have
+no cycle, so the check needs no search.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """A call that took effect. A key's versions only grow, and may have gaps."""
+
+    label: str
+    begun_ms: int
+    ended_ms: int | None
+    """None: the caller got no answer."""
+    reads: Mapping[str, int]
+    """The version of each key that it only read."""
+    writes: Mapping[str, int]
+    """The version that it gave to each key."""
+
+    def __str__(self) -> str:
+        return f"{self.label} [{self.begun_ms}-{self.ended_ms}] read {self.reads}, wrote {self.writes}"
+
+
+_Point = tuple[str | None, int, int]
+"""A point in the order of a key, or of real time (None). Points keep the number of edges linear."""
+
+
+def _bounds(call: Access) -> Iterator[tuple[_Point, _Point | None]]:
+    """The points between which a call took effect. Calls that meet in one millisecond are concurrent."""
+    yield (None, call.begun_ms, 0), None if call.ended_ms is None else (None, call.ended_ms, 1)
+    for key, version in call.writes.items():
+        yield (key, version, 0), (key, version, 1)
+    for key, version in call.reads.items():
+        yield (key, version, 1), (key, version, 2)
+
+
+def disorder(calls: Sequence[Access]) -> str | None:
+    """Says why no serial order explains the calls; None if one does."""
+    writers: dict[tuple[str, int], Access] = {}
+    orders: defaultdict[str | None, set[_Point]] = defaultdict(set)
+    graph: TopologicalSorter[int | _Point] = TopologicalSorter()
+    for at, call in enumerate(calls):
+        for written in call.writes.items():
+            if (other := writers.setdefault(written, call)) is not call:
+                return f"two calls wrote the same version of {written[0]}: {other}; {call}"
+        for after, before in _bounds(call):
+            graph.add(at, after)
+            orders[after[0]].add(after)
+            if before is not None:
+                graph.add(before, at)
+                orders[before[0]].add(before)
+    for points in orders.values():
+        for earlier, later in pairwise(sorted(points)):
+            graph.add(later, earlier)
+    try:
+        graph.prepare()
+    except CycleError as error:
+        cycle = [str(calls[node]) for node in error.args[1][1:] if isinstance(node, int)]
+        return "\n".join(["no serial order: each call precedes the next, and the last the first", *cycle])
+    return None

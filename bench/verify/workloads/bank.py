@@ -1,0 +1,269 @@
+"""A bank whose accounts are in different groups. ``checker/books.py`` explains its values, and judges it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from typing import Any, Final
+
+from quorate.bench.verify.checker.books import VERSIONS, Booking, Books, violations
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt, raise_if_final
+from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit, within
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.handles.holding import Fence
+from quorate.primitives.handles.steps import NotApplied, Step, step
+from quorate.router.client.openers import Openers
+
+SPREAD: Final = ("ann", "bob", "cy", "di")
+"""Keys of a map with three partitions, so at least two share a slot."""
+PINNED: Final = ("ed", "flo")
+"""Keys of a map without partitions."""
+TILL: Final = "till"
+"""A counter, which a transaction reserves as a whole."""
+ACCOUNTS: Final = (*SPREAD, *PINNED, TILL)
+LIMITS_MS: Final = (None, None, None, None, None, 3, 10, 20, 40, 200, 2000)
+"""Timeouts of calls. The short ones cancel transactions in each of their rounds."""
+LIFETIMES: Final = ({"ttl": 0.01}, {"ttl": 0.03}, {"ttl": 0.2}, {"session": True}, {"session": True})
+"""Of drafts, which should often end while they are reserved."""
+DRAFT: Final = "draft"
+WAIT_MS: Final = 300
+"""For a lock."""
+WORK_MS: Final = (0, 0, 20, 200)
+"""Between a grant and its transfer."""
+
+
+class Branch:
+    """A client's handles of a bank."""
+
+    def __init__(self, client: Openers, name: str) -> None:
+        self.client: Final = client
+        self.spread: Final[Any] = client.map(f"spread of {name}", partitions=3)
+        self.pinned: Final[Any] = client.map(f"pinned of {name}", pinned=True)
+        self.till: Final = client.counter(f"till of {name}")
+        self.locks: Final = {"lock": client.lock(f"lock of {name}"), "key lock": self.spread.lock(SPREAD[0])}
+
+    def map_of(self, account: str) -> Any:
+        """The map for the receipts of an account."""
+        return self.spread if account in SPREAD else self.pinned
+
+    def get(self, account: str) -> Step[Any]:
+        """The step that reads an account."""
+        return step(self.till.get) if account == TILL else step(self.map_of(account).get, account, 0)
+
+    def add(self, account: str, money: int) -> Step[Any]:
+        """The step that changes an account, and returns its value."""
+        n = money * VERSIONS + 1
+        return step(self.till.add, n) if account == TILL else step(self.map_of(account).increment, account, n)
+
+    def swap(self, account: str, old: int, new: int) -> Step[Any]:
+        """The step that changes an account if it has the value ``old``."""
+        if account == TILL:
+            return step(self.till.compare_and_set, old, new)
+        return step(self.map_of(account).compare_and_set, account, old, new)
+
+    async def books(self) -> tuple[Books, set[int]]:
+        """Reads the books, and the keys of the drafts. It repeats that if a late transfer interferes."""
+        while True:
+            values = await self._values()
+            rows = {key: row for one in (self.spread, self.pinned) async for key, row in one.items()}
+            if values == await self._values():
+                receipts = {key: row for key, row in rows.items() if isinstance(row, dict)}
+                return Books(values, receipts), {key for key, row in rows.items() if row == DRAFT}
+
+    async def _values(self) -> dict[str, int]:
+        return {account: await _alone(self.get(account)) for account in ACCOUNTS}
+
+
+class BankWorkload(Workload):
+    """Transfers and reads across groups, beside plain calls on the same accounts.
+
+    A transfer may be conditional, be fenced by a lock, take a lock, or replace or leave a *draft*: an entry
+    that expires or ends with its session.
+    """
+
+    NAME = "bank"
+    IS_DRAWN = False
+
+    def __init__(self, name: str = "bank", *, first: int = 1, across_groups: bool = True) -> None:
+        """``first``: the amount of its first transfer; processes that share a bank need different amounts.
+        Without ``across_groups``, it makes only calls that release 1.0 has."""
+        super().__init__(name)
+        self.calls: Final[list[Booking]] = []
+        self.noted: Callable[[int, Booking], object] = lambda number, call: None
+        """Gets each call before it is sent, and again after its end."""
+        self._amounts: Final = count(first)
+        self._options: Final[dict[str, Any]] = {"across_groups": True} if across_groups else {}
+        self._joint: Final = ACCOUNTS if across_groups else PINNED
+        """The accounts that one transaction can have."""
+        self._branches: Final[dict[Openers, Branch]] = {}
+        self._bound: Final[dict[Openers, set[int]]] = {}
+        """By live client, the drafts that its session may keep."""
+
+    @property
+    def counts(self) -> Counter[str]:
+        """The acknowledged calls by their label, and the ``refused`` and ``unknown`` ones."""
+        return Counter(
+            "refused" if call.is_refused else "unknown" if call.ended_ms is None else call.label
+            for call in self.calls
+        )
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        if client not in self._branches:
+            self._branches[client] = Branch(client, self.name)
+        turn = partial(self._turn, self._branches[client], runtime)
+        await runtime.together([turn] * runtime.random.choice((1, 1, 1, 2, 5)))
+
+    def died(self, client: Openers) -> None:
+        self._bound.pop(client, None)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        """Also waits until the drafts have ended and the locks are free. A leak shows as a hang."""
+        branch = Branch(client, self.name)
+        while True:
+            books, drafts = await branch.books()
+            for violation in violations(self.calls, books):
+                raise HistoryViolation(f"{self.name}: {violation}")
+            if not drafts.difference(*self._bound.values()) and not any(
+                [await lock.holder() for lock in branch.locks.values()]
+            ):
+                return
+            await runtime.sleep_ms(WAIT_MS)
+
+    async def _turn(self, branch: Branch, runtime: Runtime) -> None:
+        random = runtime.random
+        draw, account = random.randrange(20), random.choice(ACCOUNTS)
+        if draw < 8:
+            await self._transfer(branch, runtime, {})
+        elif draw < 10:
+            await self._hold(branch, runtime)
+        elif draw < 13:
+            size = random.choice((2, 2, len(self._joint)))
+            steps = {one: branch.get(one) for one in random.sample(self._joint, size)}
+            call = Booking("audit", runtime.now_ms())
+            await self._book(runtime, call, partial(self._transact, branch, call, steps))
+        elif draw < 17:  # Only the second of two reads can find that the first saw half a transfer.
+            for one in random.sample(ACCOUNTS, 3):
+                await self._plain(branch, runtime, one, writes=False)
+        elif draw < 19:
+            await self._plain(branch, runtime, account, writes=True)
+        else:  # It waits for all reservations of the map.
+            await attempt(runtime, random.choice(LIMITS_MS), branch.map_of(account).size)
+
+    async def _plain(self, branch: Branch, runtime: Runtime, account: str, *, writes: bool) -> int | None:
+        call = Booking("write" if writes else "read", runtime.now_ms(), {account: 0} if writes else {})
+
+        async def send() -> None:
+            call.values[account] = await _alone(branch.add(account, 0) if writes else branch.get(account))
+
+        await self._book(runtime, call, send)
+        return call.values.get(account)
+
+    async def _hold(self, branch: Branch, runtime: Runtime) -> None:
+        name = runtime.random.choice(list(branch.locks))
+        call = Booking("acquire", runtime.now_ms())
+
+        async def send() -> Fence:
+            grant: Fence = await branch.locks[name].acquire()
+            call.granted[name] = grant.token
+            return grant
+
+        if (grant := await self._book(runtime, call, send, WAIT_MS)) is not None:
+            await runtime.sleep_ms(runtime.random.choice(WORK_MS))
+            if not runtime.random.randrange(4):  # To the cluster, this is a holder that paused for too long.
+                await _release(grant)
+                await runtime.sleep_ms(runtime.random.choice(WORK_MS))
+            await self._transfer(branch, runtime, {name: grant} if self._options else {})
+            await _release(grant)
+
+    async def _transfer(self, branch: Branch, runtime: Runtime, grants: dict[str, Fence]) -> None:
+        random, amount = runtime.random, next(self._amounts)
+        source, target = random.sample(self._joint, 2)
+        changes, receipts = {source: -amount, target: amount}, branch.map_of(source)
+        steps = {account: branch.add(account, money) for account, money in changes.items()}
+        steps["receipt"] = step(receipts.put, amount, changes)
+        swapped = {}
+        if not random.randrange(3):
+            draft = self._draft(branch, runtime, source, amount)
+            if await attempt(runtime, None, partial(_alone, draft)) is None:
+                return  # It could still arrive, and replace the receipt.
+            if random.randrange(2):
+                steps["receipt"] = step(receipts.compare_and_set, amount, DRAFT, changes)
+        if not random.randrange(3):
+            steps[DRAFT] = self._draft(branch, runtime, target, -amount)
+        if not random.randrange(4) and (old := await self._plain(branch, runtime, source, writes=False)):
+            swapped[source] = old - amount * VERSIONS + 1
+            steps[source] = branch.swap(source, old, swapped[source])
+        for grant in grants.values():
+            # Unlike ``grant.check``, this ignores the client's lease, so only the cluster can refuse it.
+            steps["check"] = Step(grant, grant._send_check, (), {})
+        if self._options and not grants and not random.randrange(8):
+            name = random.choice(list(branch.locks))
+            steps[name] = step(branch.locks[name].try_acquire)
+        steps = dict(random.sample(list(steps.items()), len(steps)))
+        tokens = {name: grant.token for name, grant in grants.items()}
+        call = Booking("fenced transfer" if grants else "transfer", runtime.now_ms(), changes, tokens)
+
+        async def send() -> list[Fence]:
+            results = await self._transact(branch, call, steps)
+            call.values |= swapped
+            taken = {name: result for name, result in results.items() if isinstance(result, Fence)}
+            call.granted = {name: grant.token for name, grant in taken.items()}
+            return list(taken.values())
+
+        for grant in await self._book(runtime, call, send) or ():
+            await _release(grant)
+
+    def _draft(self, branch: Branch, runtime: Runtime, account: str, key: int) -> Step[Any]:
+        lifetime: Any = runtime.random.choice(LIFETIMES)
+        if "session" in lifetime:
+            self._bound.setdefault(branch.client, set()).add(key)
+        return step(branch.map_of(account).put, key, DRAFT, **lifetime)
+
+    async def _transact(self, branch: Branch, call: Booking, steps: dict[str, Step[Any]]) -> dict[str, Any]:
+        """Returns the results by the steps' names, and enters those of accounts in ``call``."""
+        try:
+            found = await branch.client.transact(*steps.values(), **self._options)
+        except NotApplied as error:
+            if isinstance(error.__cause__, QuorateError):
+                raise_if_final(error.__cause__, call)
+            elif list(steps.values())[error.index].method.__name__ in ("get", "add", "increment", "put"):
+                raise HistoryViolation(f"a step without a condition failed: {error}; {call}") from error
+            raise
+        results = dict(zip(steps, found, strict=True))
+        call.values = {name: result for name, result in results.items() if name in ACCOUNTS}
+        if not all(isinstance(value, int) for value in call.values.values()):
+            raise HistoryViolation(f"a step took effect, but lacks its result: {call}")
+        return results
+
+    async def _book(
+        self, runtime: Runtime, call: Booking, send: Callable[[], Awaitable[Any]], limit_ms: int = 0
+    ) -> Any:
+        """Makes a call and notes its outcome. Returns its result; None if it has none."""
+        number, result = len(self.calls), None
+        self.calls.append(call)
+        self.noted(number, call)
+        try:
+            result = await within(runtime, limit_ms or runtime.random.choice(LIMITS_MS), send)
+            call.ended_ms = runtime.now_ms()
+        except TimeLimit:
+            return None
+        except NotApplied:
+            call.is_refused = True
+        except QuorateError as error:
+            raise_if_final(error, call)
+            call.is_refused = error.retry is Retry.SAFE
+        self.noted(number, call)
+        return result
+
+
+async def _alone(one: Step[Any]) -> Any:
+    return await one.method(*one.arguments, **one.options)
+
+
+async def _release(grant: Fence) -> None:
+    with suppress(QuorateError):  # Then the lock ends with its session, which ``finish`` checks.
+        await grant.release()

@@ -1,0 +1,105 @@
+"""Planted bugs in transactions across groups."""
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.across.attempts import Attempts
+from quorate.primitives.host.across.reservations import Reservations
+from quorate.primitives.host.context import HostContext
+from quorate.primitives.wire.attempt_records import NodeOp
+from quorate.shards.engine.jobs.attempts import AttemptEndings
+from quorate.shards.replica.group.reads import Reads
+from tests.mutations.registry import mutation
+
+CALM, PAUSED, EXPIRED = ("bank",), ("bank-paused",), ("bank-expired",)
+ALL_OR_NONE = "all steps take effect, or none"
+NEVER_FAILS = "FINISH never fails"
+TIDY = "a transaction leaves nothing behind"
+
+
+@mutation(
+    "no-floor", "A COMMIT succeeds after RESOLVE has aborted its attempt.", rule=ALL_OR_NONE, suites=PAUSED
+)
+def _no_floor(patch):
+    patch.setattr(Attempts, "_floor", lambda self, slot: 0)
+
+
+@mutation("early-forget", "A decision goes before all slots have finished.", rule=ALL_OR_NONE, suites=PAUSED)
+def _early_forget(patch):
+    def sweep(self, slot, decided):
+        if decided:
+            self._send(NodeOp.FORGET, [slot], b"".join(decided))
+
+    patch.setattr(AttemptEndings, "_sweep", sweep)
+
+
+@mutation(
+    "read-ignores-reservation",
+    "A linearizable read returns reserved data.",
+    rule="transactions are strictly serializable",
+    suites=CALM,
+)
+def _read_ignores(patch):
+    patch.setattr(Reads, "_waits_for_reservation", lambda *_: False)
+
+
+@mutation(
+    "finish-needs-its-session",
+    "Prepared steps fail if their session has ended since PREPARE.",
+    rule=NEVER_FAILS,
+    suites=EXPIRED,
+)
+def _needs_session(patch):
+    hold = HostContext.hold
+
+    def holding(self):
+        seen, self.seen = self.seen, None
+        try:
+            hold(self)
+        finally:
+            self.seen = seen
+
+    patch.setattr(HostContext, "hold", holding)
+
+
+@mutation("reserved-entry-expires", "Timers ignore reservations.", rule=NEVER_FAILS, suites=CALM)
+def _not_parked(patch):
+    patch.setattr(Attempts, "postpones", lambda *_: False)
+
+
+@mutation(
+    "cleanup-ignores-reservation",
+    "The end of a session removes reserved entries and grants.",
+    rule=NEVER_FAILS,
+    suites=EXPIRED,
+)
+def _cleanup_ignores(patch):
+    patch.setattr(Reservations, "touch", lambda *_: False)
+    patch.setattr(Reservations, "has_session", lambda *_: False)
+
+
+@mutation(
+    "timers-return-after-finish",
+    "FINISH cannot disarm a parked expiry, which then removes the committed value.",
+    rule=ALL_OR_NONE,
+    suites=CALM,
+)
+def _unparked_late(patch):
+    finish, unpark = Attempts.finish, Attempts._unpark
+
+    def finishing(self, slot, attempt, commits):
+        answer = finish(self, slot, attempt, commits)
+        if answer:
+            unpark(self, slot, attempt)
+        return answer
+
+    patch.setattr(Attempts, "_unpark", lambda *_: None)
+    patch.setattr(Attempts, "finish", finishing)
+
+
+@mutation("timers-stay-parked", "FINISH leaves its parked timers.", rule=TIDY, suites=CALM)
+def _never_unparked(patch):
+    patch.setattr(Attempts, "_unpark", lambda *_: None)
+
+
+@mutation("decisions-stay", "FORGET removes no decision.", rule=TIDY, suites=CALM)
+def _never_forgotten(patch):
+    patch.setattr(Attempts, "_forget", lambda *_: (Code.OK, b""))

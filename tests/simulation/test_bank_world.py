@@ -1,0 +1,58 @@
+"""Transactions across groups in simulated clusters; and planted bugs."""
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from quorate.bench.verify.world.run import run_seed
+from quorate.bench.verify.world.setting import Setting
+from tests.helpers.chance import TIMES
+from tests.mutations.bugs import planted
+from tests.mutations.suites import SUITES, run_paused_bank
+from tests.simulation.noticing import first_violation
+
+BANK = Setting(workloads=("bank",), fault_ms=4000, faults=("client", "crash", "isolate", "transfer_storm"))
+SETTINGS = {
+    "moves": replace(BANK, groups=1, faults=("client", "crash", "move", "new_group", "merge")),
+    "raft": BANK,
+    "hung disk": replace(BANK, faults=("client", "hung_disk")),
+    "nopaxos": replace(BANK, backend="nopaxos"),
+    "postgres": replace(BANK, backend="postgres", nodes=2, replicas=1, faults=("client", "depose", "outage")),
+}
+
+
+@pytest.mark.long("seeds", but_first=True)
+@pytest.mark.parametrize("name", SETTINGS)
+def test_the_bank_is_strictly_serializable_under_faults(name):
+    counts = Counter()
+    for seed in range(2 * TIMES):
+        counts += run_seed(seed, SETTINGS[name]).workloads[0].counts
+    assert all(counts[what] for what in ("transfer", "fenced transfer", "audit", "refused", "unknown"))
+
+
+@pytest.mark.parametrize("session_ms", [1000, 10_000])
+def test_nodes_end_the_transactions_of_paused_clients(session_ms):
+    for seed in range(TIMES):
+        assert run_paused_bank(session_ms, seed).workloads[0].counts["transfer"]
+
+
+@pytest.mark.long("planted-bugs")
+@pytest.mark.interpreted
+@pytest.mark.parametrize(
+    ("bug", "said"),
+    [
+        ("no-floor", "bank: "),
+        ("early-forget", "bank: "),
+        ("read-ignores-reservation", "no serial order"),
+        ("finish-needs-its-session", "FINISH"),
+        ("reserved-entry-expires", "FINISH"),
+        ("cleanup-ignores-reservation", ""),
+        ("timers-return-after-finish", "no receipt"),
+        ("timers-stay-parked", "parked timer is left"),
+        ("decisions-stay", "every transaction ends"),
+    ],
+)
+def test_planted_bugs_across_groups_are_noticed(bug, said):
+    with planted(bug) as found:
+        assert first_violation(SUITES[found.suites[0]].run, range(40), saying=said)
