@@ -224,6 +224,15 @@ class Attempt:
             self._dispatcher.context.finish(self._ending, _DONE)
 
 
+def restart_attempts(dispatcher: Dispatcher) -> None:
+    """Gives up the attempts whose next command is unsent, so that their callers make new ones. A restore or a
+    recovery has dropped their reservations, and a COMMIT would apply only its own steps."""
+    for call in dispatcher.commands():
+        if isinstance(call.owner, Attempt) and call.type == Type.CATALOG and call.queue is not None:
+            call.queue.cancel(call)
+            dispatcher.context.finish(call, _TRY_AGAIN)
+
+
 def _no_op() -> Call:
     call = Call(CallKind.COMMAND, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b"")
     call.carry_on = True

@@ -10,6 +10,7 @@ from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_MANY_WAITS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import ELECTION_MS, ELECTION_MS_MAX
 from quorate.primitives.wire.succession import is_successor
+from quorate.router.session.attempts import restart_attempts
 from quorate.router.session.calls import SessionContext
 from quorate.router.session.connections import Connections
 from quorate.router.session.dispatcher import Dispatcher
@@ -94,6 +95,7 @@ class ClusterUpdates:
         self._connections.routes.forget_cluster()
         for group in self._dispatcher.groups.values():
             group.forget_sessions(now_ms)
+        restart_attempts(self._dispatcher)
         error = Compacted("the cluster was restored from a backup, or recovered: read everything anew")
         self._watches.fail_all(now_ms, error)
 

@@ -222,7 +222,7 @@ class Dispatcher:
                     self.route(now_ms, self.resolver.answered(call))
                 elif call.answer is not None and call.answer.code == Code.UNKNOWN_PRIMITIVE and call.ref:
                     if not call.deferred and call.kind == CallKind.COMMAND:
-                        self.resolver.hold(call.ref, call.primitive, self._commands)
+                        self.resolver.hold(call.ref, call.primitive, self.commands)
                     self.route(now_ms, self.resolver.resolve_again(call))
                 else:
                     self.forget(call)
@@ -230,7 +230,7 @@ class Dispatcher:
             if self.resolver.held:
                 self.route(now_ms, self.resolver.release_held())
 
-    def _commands(self) -> list[Call]:
+    def commands(self) -> list[Call]:
         """Returns the client's unfinished commands in all groups, sent or not. Commands that still wait for a
         name lookup are not included."""
         commands: list[Call] = []
