@@ -10,6 +10,7 @@ import struct
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple
 
@@ -17,12 +18,13 @@ import trio
 import xxhash
 
 from quorate.ops.backups.archive import CHUNKS, BackupWriter, Kind, count_entries
+from quorate.ops.backups.cuts import Cut, CutLost, is_cut_needed
 from quorate.ops.backups.retention import PART_SUFFIX, next_backup, remove_old
 from quorate.ops.cli.common import administer
-from quorate.ops.cli.exits import NOT_FOUND, Failure
+from quorate.ops.cli.exits import NOT_FOUND, UNAVAILABLE, Failure
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
-from quorate.shards.engine.snapshots.backups import StateHead, decode_state_end, decode_state_head
+from quorate.shards.engine.snapshots.backups import NEEDS_CUT, StateHead, decode_state_end, decode_state_head
 from quorate.shards.node.offline.restoring import slots_missing
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
 from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_write, refuse_links
@@ -65,8 +67,9 @@ async def save(
     directory share the rows that have not changed. A file that exists is replaced once the new one is
     complete.
 
-    Each group is saved as it is at one moment, but groups at different ones. ``keep``: how many backups the
-    directory keeps. ``tell`` is called before each group. Raises Failure.
+    Each group is saved as it is at one moment, but groups at different ones. The backup has all of a
+    transaction or none; see ``cuts.py``. ``keep``: how many backups the directory keeps. ``tell`` is called
+    before each group. Raises Failure.
     """
     with _destination(target) as (path, chunks):
         with _new_file(path) as file:
@@ -189,7 +192,52 @@ class Saving:
         shard_map = await self._client.shard_map()
         about: dict[str, Any] = {"cluster": shard_map.cluster_id.hex(), "time": time.time()}
         await self._add(Kind.ABOUT, json.dumps(about).encode())
-        groups = set(shard_map.groups) - {SYSTEM_GROUP}
+        groups: set[int] = {group for group in shard_map.groups if group != SYSTEM_GROUP}
+        needs_cut = await is_cut_needed(self._client, groups)
+        if not needs_cut:
+            try:
+                await self._one_by_one(groups)
+            except Failure as error:
+                if str(error) != NEEDS_CUT:
+                    raise
+                needs_cut = True  # The cluster's first transaction across groups has just run.
+        if needs_cut:
+            await self._together()
+        await self._group(SYSTEM_GROUP)
+
+    async def _together(self) -> None:
+        """Saves the data groups from one cut. A group of an earlier try that has since been removed stays in
+        the file. It does no harm, since the cut has its slots at later epochs."""
+        for tries in range(1, _TRIES_MAX + 1):
+            cut = Cut(self._client)
+            try:
+                await cut.open(patience=tries)
+                for done, group in enumerate(sorted(cut.heads)):
+                    self._tell((done, len(cut.heads)))
+                    await self._group_of(cut, group)
+                return
+            except CutLost as error:
+                reason = str(error)
+            finally:
+                await cut.close()
+            await trio.sleep(_PAUSE_S * tries)
+        raise Failure(
+            f"cannot save all groups together in {_TRIES_MAX} tries ({reason}): check `quorate status`, or "
+            "run `quorate pause`, and try again",
+            UNAVAILABLE,
+        )
+
+    async def _group_of(self, cut: Cut, group: int) -> None:
+        try:
+            async with aclosing(_rows(partial(cut.piece, group))) as rows:
+                await self._store(group, rows)
+        except _Lost:
+            raise CutLost(f"the cursor of group {group} was lost") from None
+        if self._heads[group] != decode_state_head(cut.heads[group]):
+            raise CutLost(f"a late request has opened group {group} again")
+        cut.finished(group)
+
+    async def _one_by_one(self, groups: set[int]) -> None:
         for _ in range(_TRIES_MAX):
             for done, group in enumerate(sorted(groups)):
                 self._tell((done, len(groups)))
@@ -202,12 +250,12 @@ class Saving:
             groups = {shard_map.group(slot) for slot in missing}
         else:
             raise Failure("slots move between groups all the time: run `quorate pause`, and try again")
-        await self._group(SYSTEM_GROUP)
 
     async def _group(self, group: int) -> None:
         for _ in range(_TRIES_MAX):
+            read = partial(administer, self._client, "backup", group, secrets.randbits(62))
             try:
-                async with aclosing(_rows(self._client, group)) as rows:
+                async with aclosing(_rows(read)) as rows:
                     await self._store(group, rows)
                 return
             except _Lost:  # The group has another leader, which begins again.
@@ -257,13 +305,13 @@ def is_last(key: bytes, size: int, chunk_size: int) -> bool:
     return drawn * CHUNK_BYTES < size << 32 or chunk_size >= _CHUNK_BYTES_MAX
 
 
-async def _rows(client: Client, group: int) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def _rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple[bytes, bytes], None]:
     """Yields the rows of a group's transfer, as key and encoded row. The first and the last one have an empty
-    key, and a value that is no row."""
-    transfer, number, buffer = secrets.randbits(62), 0, b""
+    key, and a value that is no row. ``read`` returns the piece with a number."""
+    number, buffer = 0, b""
     is_first = True
     while True:
-        piece: bytes = await administer(client, "backup", group, transfer, number)
+        piece = await read(number)
         if not piece:
             raise _Lost
         number += 1

@@ -28,6 +28,7 @@ from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.records import Query, decode_answer
 from quorate.router.slots import slot_of_name, slot_of_partition
 from quorate.shards.node.offline.ownership import keep_only
+from quorate.shards.node.offline.reservations import committed_in, settle
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import machines_of
 from quorate.shards.replica.system.records import state_query
@@ -74,8 +75,12 @@ class BackupSource:
         self._salt: Final = system.state.shard_map.salt
         self._owners: Final[dict[int, tuple[int, GroupId]]] = {}
         """Each slot's epoch and group. A slot that was moving may be in two groups; the later one counts."""
+        self._committed: Final[set[bytes]] = set()
         for group in self._groups:
-            for slot, epoch in self._applier(group).slots.owned().items():
+            with closing(self._stored(group)) as applier:
+                self._committed.update(committed_in(applier))
+                owned = applier.slots.owned()
+            for slot, epoch in owned.items():
                 self._owners[slot] = max(self._owners.get(slot, (0, SYSTEM_GROUP)), (epoch, group))
 
     async def names(self, prefix: str) -> list[str]:
@@ -124,9 +129,13 @@ class BackupSource:
             )
         return result if code == Code.OK else b""
 
+    def _stored(self, group: GroupId) -> Applier:
+        return Applier(group, _Rows(self._database, group), machines_of(group), limits=_LIMITS)
+
     def _open(self, group: GroupId) -> Applier:
-        applier = Applier(group, _Rows(self._database, group), machines_of(group), limits=_LIMITS)
+        applier = self._stored(group)
         keep_only(applier, applier.slots.owned(), lambda: None)  # Thaws moving slots, in memory.
+        settle(applier, self._committed)
         return applier
 
 

@@ -153,7 +153,7 @@ class HostTable:
     """The slot's floor, and whether its timer for attempts is armed. Under ``GROUP_SLOT``: the slots with
     that timer, and the empty key if there ever was one."""
     PAUSE: Final = 22
-    """By backup: the revision at which it paused the group's decisions, and the timer that ends the pause."""
+    """By token: the timer that ends a backup's pause of the group's decisions."""
 
 
 def timer_slot(row: bytes) -> int:

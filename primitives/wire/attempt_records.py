@@ -12,6 +12,8 @@ from quorate.primitives.wire.records import U64, Internal, Type, encode_internal
 
 SLOTS_MAX: Final = 64
 """The slots of one transaction."""
+PAUSE_MS_MAX: Final = 300_000
+"""The longest pause for a backup. Only thousands of groups need that much."""
 _ID_BYTES: Final = 24
 _SLOT: Final = Number("slot", 0, SLOTS - 1)
 _ATTEMPT: Final = Bytes("attempt", _ID_BYTES, _ID_BYTES)
@@ -78,7 +80,7 @@ NODE_OPERATIONS: Final[dict[int, Operation]] = {
     NodeOp.FINISH_ALL: Operation("FINISH_ALL", _SLOT, _COMMITS, body=Body.VALUE),
     NodeOp.RESOLVE: Operation("RESOLVE", _SLOT, _ATTEMPT, *_TICKET),
     NodeOp.FORGET: Operation("FORGET", _SLOT, body=Body.VALUE),
-    NodeOp.PAUSE: Operation("PAUSE", _BACKUP, Number("ms", 1, 60_000)),
+    NodeOp.PAUSE: Operation("PAUSE", _BACKUP, Number("ms", 1, PAUSE_MS_MAX)),
     NodeOp.RESUME: Operation("RESUME", _BACKUP),
 }
 

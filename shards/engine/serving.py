@@ -12,6 +12,7 @@ from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.access.control import AccessControl
 from quorate.shards.engine.admin.admin import Administration
 from quorate.shards.engine.admin.audited_requests import AuditedRequests
+from quorate.shards.engine.admin.backup_admin import BackupAdministration
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.group_admin import GroupAdministration
 from quorate.shards.engine.admin.observing import Observation
@@ -126,7 +127,7 @@ class Serving:
             node=node,
             touch=groups.touch,
             outbox=outbox,
-            read_backup=snapshots.backups.ask,
+            backups=BackupAdministration(context, snapshots.backups, under_way),
             wait=partial(under_way.wait, operation="session-end"),
             reply=under_way.reply,
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutations import (
     across_groups,
+    backups,
     batches,
     databases,
     elections,
@@ -30,6 +31,7 @@ PARTS = (
     elections,
     replication,
     storing,
+    backups,
     sessions_and_leases,
     machines,
     freshness,

@@ -9,6 +9,14 @@ from typing import Final
 
 SAMPLE: Final[dict[str, dict[str, str | int]]] = {
     "bare": {"one-host-applies-differently": 0},
+    "backups-unit": {
+        "commit-during-a-pause": "test_no_transaction_commits_while_the_cursors_open",
+        "backup-without-a-cut": (
+            "test_a_backup_pauses_nothing_until_the_first_transaction_even_if_that_runs_meanwhile"
+        ),
+        "expired-pause-confirmed": "test_a_pause_that_expires_lets_transactions_go_on_and_voids_the_cut",
+        "restore-ignores-decisions": "test_reservations_follow_their_decisions_and_no_pause_remains",
+    },
     "batches-unit": {
         "batch-takes-effect-again": (
             "test_a_batch_that_comes_again_gets_the_stored_answers_and_takes_no_effect"

@@ -44,8 +44,8 @@ async def export(*name: PrimitiveName, snapshot: Target | None = None, common: N
     """Write the primitives of the URL's namespace to standard output, as JSON Lines.
 
     The export has their settings, entries and times to live, but nothing that sessions hold. It is not one
-    moment: it may miss writes that happen meanwhile. --timeout applies to each request, and is 60s by
-    default. Exit code 3: a name does not exist.
+    moment: it may miss writes that happen meanwhile, and have half of a transaction unless it reads a backup.
+    --timeout applies to each request, and is 60s by default. Exit code 3: a name does not exist.
 
     Parameters
     ----------

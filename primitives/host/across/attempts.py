@@ -53,6 +53,8 @@ _ROW: Final = struct.Struct(">QQQBHIQII")
 of the live and the ended sessions that its steps saw. Their numbers follow, and then the steps."""
 _FLOOR: Final = b"f"
 _TICKS: Final = b"t"
+"""Whether the slot's timer is armed. The row stays, so that ``was_used`` follows the slot to other groups."""
+_NO: Final = b"\x00"
 _YES: Final = b"\x01"
 _BROKEN: Final = b"the transaction was committed, but its steps failed in one slot"
 _NO_RESULTS: Final = b"the transaction took effect, but its results were lost with the session's lease"
@@ -114,7 +116,7 @@ class Attempts:
 
     @property
     def was_used(self) -> bool:
-        """Whether the group has ever had a reservation or a decision."""
+        """Whether the group has ever had a slot that took part in an attempt, here or in another group."""
         return self._index().get(b"") is not None
 
     def load(self) -> None:
@@ -134,9 +136,13 @@ class Attempts:
     def arrived(self, slots: Iterable[int]) -> None:
         """Takes over the attempts in slots that have moved here."""
         for slot in slots:
-            if self._instances.slot_table(slot, HostTable.ATTEMPTS).get(_TICKS) is not None:
+            ticks = self._instances.slot_table(slot, HostTable.ATTEMPTS).get(_TICKS)
+            if ticks == _YES:
                 self._list(slot)
                 self._load(slot)
+            elif ticks is not None:
+                self._tables.begin()
+                self._index().put(b"", _YES)
 
     def left(self, slots: Iterable[int]) -> None:
         """Forgets slots that have moved away, or have no attempts any more."""
@@ -168,7 +174,7 @@ class Attempts:
             self.due[slot] = None
             self._arm(TICK_MS, payload)
         else:
-            self._instances.slot_table(slot, HostTable.ATTEMPTS).delete(_TICKS)
+            self._instances.slot_table(slot, HostTable.ATTEMPTS).put(_TICKS, _NO)
             self.left([slot])
 
     def overdue(self, slot: int) -> list[tuple[bytes, Reservation]]:
@@ -313,7 +319,7 @@ class Attempts:
             return self._answer(BAD_ARGS)
         self._tables.begin()
         if op == NodeOp.PAUSE:
-            return self._answer(self.pauses.pause(args[0], context.revision, context.group_time_ms + args[1]))
+            return self._answer(self.pauses.pause(args[0], context.group_time_ms + args[1]))
         if op == NodeOp.RESUME:
             return self._answer(self.pauses.resume(args[0]))
         slot: int = args[0]

@@ -13,13 +13,15 @@ from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer
 from quorate.primitives.host.tables import BufferedTable
 from quorate.primitives.host.timers import Timers
-from quorate.primitives.replicated.machine import Result
+from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.ids import GROUP_SLOT
-from quorate.primitives.wire.records import U64
+
+EXPIRED: Final = "the pause of a group has expired"
+"""Never change this text: a backup matches it, and tries again."""
 
 
 class Pauses:
-    """The pauses of a group, each under the id of its backup."""
+    """The pauses of a group, each under a token that is used only once."""
 
     __slots__ = ("_instances", "_rows", "_timers")
 
@@ -40,20 +42,23 @@ class Pauses:
     def is_paused(self) -> bool:
         return bool(self._loaded())
 
-    def pause(self, backup: bytes, revision: int, until_ms: int) -> Result:
-        """Begins a pause, unless it has begun. Answers the revision at which it did."""
-        rows = self._loaded()
-        if backup not in rows:
-            timer = self._timers.arm(until_ms, HOST_TARGET, bytes((HostTimer.RESUME,)) + backup)
-            rows[backup] = U64.pack(revision) + timer
-            self._table().put(backup, rows[backup])
-        return Code.OK, rows[backup][: U64.size]
+    @property
+    def tokens(self) -> list[bytes]:
+        return sorted(self._loaded())
 
-    def resume(self, backup: bytes) -> Result:
-        """Ends a pause, and answers like :meth:`pause`. CONDITION: it has ended before."""
-        row = self._loaded().pop(backup, None)
-        if row is None:
-            return Code.CONDITION, b""
-        self._timers.disarm(row[U64.size :])
-        self._table().delete(backup)
-        return Code.OK, row[: U64.size]
+    def pause(self, token: bytes, until_ms: int) -> Result:
+        """Begins a pause, unless it has begun."""
+        rows = self._loaded()
+        if token not in rows:
+            rows[token] = self._timers.arm(until_ms, HOST_TARGET, bytes((HostTimer.RESUME,)) + token)
+            self._table().put(token, rows[token])
+        return OK
+
+    def resume(self, token: bytes) -> Result:
+        """Ends a pause. CONDITION: it has ended before."""
+        timer = self._loaded().pop(token, None)
+        if timer is None:
+            return Code.CONDITION, EXPIRED.encode()
+        self._timers.disarm(timer)
+        self._table().delete(token)
+        return OK

@@ -64,6 +64,7 @@ READ_ONLY: Final[dict[str, int]] = {
             "session",
             "session-holds",
             "backup",
+            "backup-cursors",
             "busiest",
             "clients",
             "contended",

@@ -4,7 +4,7 @@ An ADMIN frame names an operation and its arguments, and any node accepts it. Th
 is listed decides where it runs:
 
 - ``Observation.of_this_node``: here, at once.
-- ``Observation.of_nodes``: at the node that the first argument names.
+- ``Observation.of_nodes`` and ``backup-cursors``: at the node that the first argument names.
 - ``GroupAdministration.operations`` and ``Observation.of_groups``: at the leader of the group that the first
   argument names.
 - ``ClusterAdministration.operations``: at the leader of group 0.
@@ -42,6 +42,7 @@ from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
 from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.engine.access.holds import CHECK_OPERATIONS
+from quorate.shards.engine.admin.backup_admin import CURSORS, continues_transfer
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.drain_admin import check_transfer
 from quorate.shards.engine.admin.group_admin import GroupAdministration
@@ -141,7 +142,7 @@ class Administration:
             self._count(operation)
             if operation in self._observation.of_this_node:
                 self._under_way.reply(origin, self._observation.of_this_node[operation]())
-            elif operation in self._observation.of_nodes:
+            elif self._is_about_node(operation):
                 self._for_node(origin, operation, arguments)
             else:
                 self._for_group(origin, guard.caller, operation, arguments)
@@ -171,7 +172,7 @@ class Administration:
         origin = Origin(node, 0, request)
         try:
             self._count(operation)
-            if operation in self._observation.of_nodes:
+            if self._is_about_node(operation):
                 self._run_here(origin, operation, arguments)
                 return
             driver = self._groups.all.get(GroupId(group))
@@ -244,6 +245,9 @@ class Administration:
 
     # --- Requests about a node ----------------------------------------------------------------------
 
+    def _is_about_node(self, operation: str) -> bool:
+        return operation == CURSORS or operation in self._observation.of_nodes
+
     def _for_node(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
         """Answers a request about this node, or forwards one about another."""
         if not arguments or type(arguments[0]) is not int:
@@ -257,7 +261,10 @@ class Administration:
             raise Refusal(f"this node is not connected to node {node}", Code.UNAVAILABLE)
 
     def _run_here(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
-        self._under_way.reply(origin, self._observation.of_nodes[operation](self._now_ms, arguments))
+        if operation == CURSORS:
+            self._of_groups.backups.at_node(self._now_ms, origin, arguments)
+        else:
+            self._under_way.reply(origin, self._observation.of_nodes[operation](self._now_ms, arguments))
 
     # --- Requests about a group or the cluster ------------------------------------------------------
 
@@ -295,7 +302,7 @@ class Administration:
         """Runs a request about a group that this node leads. Most requests first wait for a ReadIndex round,
         so that they see all acknowledged writes. Raises :class:`Refusal`."""
         # Later pieces of a backup read from the snapshot that piece 0 opened.
-        continues_backup = operation == "backup" and arguments[1:] != [0]
+        continues_backup = operation == "backup" and continues_transfer(arguments)
         if operation in _AT_ONCE or continues_backup:
             self._run_now(origin, driver, operation, arguments)
             return

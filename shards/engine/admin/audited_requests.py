@@ -122,7 +122,7 @@ class AuditedRequests:
 
 def _begun_group(arguments: list[Any]) -> int | None:
     """Returns the id of the group that a ``backup`` request with these arguments starts to read. Returns None
-    if the request asks for a later piece of the group's state than the first."""
-    if [type(argument) for argument in arguments] == [int, int, int] and arguments[2] == 0:
+    if the request opens no cursor."""
+    if [type(argument) for argument in arguments[:2]] == [int, int] and arguments[2:3] in ([0], ["open"]):
         return int(arguments[0])
     return None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -12,6 +11,7 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.primitives.wire.records import Close, encode_close
 from quorate.router.wire.answers import Follower, GroupReport, Registration, SessionPage
 from quorate.shards.engine.access.holds import HOLDS_A_PAGE
+from quorate.shards.engine.admin.backup_admin import BackupAdministration
 from quorate.shards.engine.admin.outcome import Refusal
 from quorate.shards.engine.admin.pending_requests import Value
 from quorate.shards.engine.admin.status import ROLES
@@ -23,9 +23,6 @@ PAGE_SESSIONS: Final = 50
 NAMES_COUNTED_MAX: Final = 1000
 HOLDINGS_COUNTED_MAX: Final = 1000
 
-ReadBackup = Callable[[int, GroupDriver, int, int, Callable[[bytes], object]], bool]
-"""Reads a piece of a group's state, see :meth:`Backups.ask`."""
-
 
 class GroupAdministration:
     """Serves requests about groups that this node leads."""
@@ -35,11 +32,11 @@ class GroupAdministration:
         "_node",
         "_now_ms",
         "_outbox",
-        "_read_backup",
         "_reply",
         "_touch",
         "_values",
         "_wait",
+        "backups",
         "operations",
     )
 
@@ -48,17 +45,17 @@ class GroupAdministration:
         node: NodeId,
         touch: Callable[[GroupDriver], None],
         outbox: Outbox,
-        read_backup: ReadBackup,
+        backups: BackupAdministration,
         wait: Callable[[int, Origin], int],
         reply: Callable[[Origin, Value], None],
     ) -> None:
-        """``touch`` schedules a group for the engine's next round. ``read_backup`` reads a piece of a group's
-        state for a backup. ``wait(now_ms, origin)`` registers an admin request as pending until its record is
+        """``touch`` schedules a group for the engine's next round. ``backups`` serves the requests that make
+        up a backup. ``wait(now_ms, origin)`` registers an admin request as pending until its record is
         applied, and returns an id for it. ``reply`` answers a request. See ``pending_requests.py``."""
         self._node: Final = node
         self._touch: Final = touch
         self._outbox: Final = outbox
-        self._read_backup: Final = read_backup
+        self.backups: Final = backups
         self._wait: Final = wait
         self._reply: Final = reply
         self._now_ms = 0
@@ -114,14 +111,7 @@ class GroupAdministration:
         return True
 
     def _backup(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
-        """Serves the admin request ``backup`` with the arguments ``[transfer id, piece number]``. A client
-        downloads the group's encoded state in numbered pieces, under a transfer id of its choice. This
-        replies with one piece; see ``snapshots/backups.py``."""
-        if [type(item) for item in arguments] != [int, int] or min(arguments) < 0:
-            raise Refusal("a backup needs the numbers of a transfer and a piece")
-        transfer, piece = arguments
-        if not self._read_backup(self._now_ms, driver, transfer, piece, partial(self._reply, origin)):
-            raise Refusal("too many backups at once", Code.OVERLOADED)
+        self.backups.at_leader(self._now_ms, origin, driver, arguments)
 
     # --- Sessions -----------------------------------------------------------------------------------
 

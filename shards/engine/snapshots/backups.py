@@ -10,6 +10,10 @@ have empty keys:
 
 A piece may be asked for again, so a lost answer does no harm. A transfer ends with the group's leadership;
 the client then begins again. All transfers of a node share one limit of bytes a second.
+
+Once a group has had a part in a transaction across groups, it is read only in a *cut*: the client opens the
+cursors of all groups under one number, and reads them afterwards (``ops/backups/cuts.py``). No cursor of a
+cut can be replaced, so it outlives the leadership, and even the replica.
 """
 
 from __future__ import annotations
@@ -30,12 +34,21 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import StateView, StoredStates
 
 TRANSFERS_MAX: Final = 16
-"""The maximum number of backup transfers that a node runs at once. It also keeps this many finished
-transfers, for clients that missed the last piece."""
+"""The maximum number of backup transfers that a node runs at once; a cut counts as one. It also keeps this
+many finished transfers, for clients that missed the last piece."""
 PIECE_BYTES_MAX: Final = 48 << 10
 """The maximum size of a piece. It must fit into one answer that another node forwards."""
 UNKNOWN: Final = b""
 """The answer for a piece of a transfer that the node does not know."""
+PROBE: Final = 1 << 62
+"""The number of a piece that asks whether the group needs a cut. An older release answers ``UNKNOWN``."""
+NEEDS_CUT: Final = (
+    "this cluster runs transactions across groups, and this command could save half of one: "
+    "save the backup with the `quorate` command of the nodes' release"
+)
+"""Never change this text: newer commands match it, and then open a cut."""
+CUT_SILENCE_MS: Final = 60_000
+"""A node frees the cursors of a cut after this time without a request for it."""
 _BETWEEN_GROUPS_MS: Final = 5000
 """A backup counts as running for so long after a transfer, since it may ask for another group."""
 _POLL_MS: Final = 5
@@ -82,17 +95,22 @@ def decode_state_end(value: bytes) -> tuple[int, bytes]:
     return rows, digest
 
 
+def needs_cut(driver: GroupDriver) -> bool:
+    """Returns whether a group's applied state may have a part of a transaction across groups."""
+    return driver.applier.across.was_used
+
+
 class _Transfer:
     """The transfer of one group's state to a client that takes a backup."""
 
     __slots__ = ("_buffer", "_digest", "_rows", "_walk", "asked_ms", "number", "piece", "reply")
 
-    def __init__(self, head: StateHead, view: StateView, reply: Callable[[bytes], object]) -> None:
+    def __init__(self, head: StateHead, view: StateView) -> None:
         self.number = -1
         """The number of the most recently sent piece; -1 before the first."""
         self.piece = b""
         """The most recently sent piece, kept for a client that retries."""
-        self.reply: Callable[[bytes], object] | None = reply
+        self.reply: Callable[[bytes], object] | None = None
         """The callback that gets the next piece; None until the client asks for that piece."""
         self.asked_ms = 0
         self._walk: Iterator[tuple[bytes, bytes]] | None = view.scan(b"", None)
@@ -128,6 +146,17 @@ class _Transfer:
         return len(self.piece), self._rows - rows_before
 
 
+class _Cut:
+    """This node's share of a cut."""
+
+    __slots__ = ("asked_ms", "unread")
+
+    def __init__(self) -> None:
+        self.asked_ms = 0
+        self.unread: Final[dict[GroupId, _Transfer]] = {}
+        """The open cursors of which the client has not asked for a piece yet."""
+
+
 class Backups:
     """Serves the backup transfers that read groups' state from this node."""
 
@@ -140,6 +169,7 @@ class Backups:
         self._transfers: dict[tuple[GroupId, int], _Transfer] = {}
         self._asked: dict[tuple[GroupId, int], None] = {}
         """The transfers whose next piece a client waits for, in the order of the requests."""
+        self._cuts: Final[dict[int, _Cut]] = {}
         self._pace: Final = Pace(settings.snapshot_bytes_a_second // 2)
 
     @property
@@ -149,16 +179,21 @@ class Backups:
 
     def is_running(self, now_ms: int) -> bool:
         """Whether a backup is reading from this node."""
-        return bool(self._beginning) or any(
-            not transfer.is_finished or now_ms - transfer.asked_ms < _BETWEEN_GROUPS_MS
-            for transfer in self._transfers.values()
+        return (
+            bool(self._beginning)
+            or bool(self._cuts)
+            or any(
+                not transfer.is_finished or now_ms - transfer.asked_ms < _BETWEEN_GROUPS_MS
+                for transfer in self._transfers.values()
+            )
         )
 
     @property
     def _is_full(self) -> bool:
         """Whether this node already serves the maximum number of backup transfers."""
-        under_way = sum(not transfer.is_finished for transfer in self._transfers.values())
-        return len(self._beginning) + under_way >= TRANSFERS_MAX
+        under_way = [key for key, transfer in self._transfers.items() if not transfer.is_finished]
+        single = [key for key in (*self._beginning, *under_way) if key[1] not in self._cuts]
+        return len(single) + len(self._cuts) >= TRANSFERS_MAX
 
     @property
     def awaited(self) -> set[GroupId]:
@@ -176,13 +211,54 @@ class Backups:
         unknown. Returns False, without a reply, if too many downloads are running to start another.
         """
         key = driver.group, transfer
-        known = self._transfers.get(key)
-        if known is None and not number:
+        if key not in self._transfers and not number:
             if key not in self._beginning and self._is_full:
                 return False
             self._beginning[key] = reply
             self._groups.touch(driver)
-        elif known is not None and number == known.number:
+        else:
+            self._continue(now_ms, key, number, reply)
+        return True
+
+    def open(self, now_ms: int, driver: GroupDriver, cut: int, reply: Callable[[bytes], object]) -> bool:
+        """Opens a cursor for a cut, on a group that this node leads. ``reply`` is called in a later round
+        with the encoded :class:`StateHead`, or with no bytes if the leadership ends first. Returns False,
+        without a reply, if too many backups are running."""
+        if cut not in self._cuts:
+            if self._is_full:
+                return False
+            self._cuts[cut] = _Cut()
+        self.keep(now_ms, cut)
+        self._beginning[driver.group, cut] = reply
+        self._groups.touch(driver)
+        return True
+
+    def read(
+        self, now_ms: int, group: GroupId, cut: int, number: int, reply: Callable[[bytes], object]
+    ) -> None:
+        """Like :meth:`ask`, for a cursor that :meth:`open` has opened."""
+        if self.keep(now_ms, cut) and not number and group in self._cuts[cut].unread:
+            self._add((group, cut), self._cuts[cut].unread.pop(group))
+        self._continue(now_ms, (group, cut), number, reply)
+
+    def keep(self, now_ms: int, cut: int) -> bool:
+        """Postpones the expiry of a cut's cursors. Returns False if the node does not know the cut."""
+        known = self._cuts.get(cut)
+        if known is not None:
+            known.asked_ms = now_ms
+        return known is not None
+
+    def close(self, cut: int) -> None:
+        """Frees the cursors of a cut."""
+        self._cuts.pop(cut, None)
+        for key in [key for key in (*self._beginning, *self._transfers) if key[1] == cut]:
+            self._end(key)
+
+    def _continue(
+        self, now_ms: int, key: tuple[GroupId, int], number: int, reply: Callable[[bytes], object]
+    ) -> None:
+        known = self._transfers.get(key)
+        if known is not None and number == known.number:
             known.asked_ms = now_ms
             reply(known.piece)
         elif known is not None and number == known.number + 1:
@@ -191,27 +267,34 @@ class Backups:
             self._asked[key] = None
         else:
             reply(UNKNOWN)
-        return True
 
     def closed(self, group: GroupId) -> None:
         """Ends the transfers of a group whose replica on this node was destroyed."""
-        for key in [key for key in (*self._beginning, *self._transfers) if key[0] == group]:
+        single = [key for key in self._transfers if key[1] not in self._cuts]
+        for key in [key for key in (*self._beginning, *single) if key[0] == group]:
             self._end(key)
 
     def _end(self, key: tuple[GroupId, int]) -> None:
         transfer = self._transfers.pop(key, None)
-        reply = self._beginning.pop(key, None) if transfer is None else transfer.reply
         self._asked.pop(key, None)
-        if reply is not None:
-            reply(UNKNOWN)
+        for reply in (self._beginning.pop(key, None), None if transfer is None else transfer.reply):
+            if reply is not None:
+                reply(UNKNOWN)
 
     def tick(self, now_ms: int) -> None:
         """Ends the backup transfers whose client has stopped asking for data. Also ends those that have not
         started yet, if this node no longer leads their group."""
         silence_ms = self._settings.snapshot_silence_ms
         for key, transfer in list(self._transfers.items()):
-            if transfer.reply is None and now_ms - transfer.asked_ms > silence_ms:
+            if (
+                transfer.reply is None
+                and now_ms - transfer.asked_ms > silence_ms
+                and key[1] not in self._cuts
+            ):
                 self._end(key)
+        for number, cut in list(self._cuts.items()):
+            if now_ms - cut.asked_ms > CUT_SILENCE_MS:
+                self.close(number)
         for key in list(self._beginning):
             if not self._groups.all[key[0]].leads:
                 self._end(key)
@@ -238,13 +321,24 @@ class Backups:
         driver = self._groups.all[key[0]]
         if driver.applying.is_dirty or not driver.applied_inherited:
             return  # The store does not have the applied state yet, or the leader lacks acknowledged entries.
+        reply, cut = self._beginning.pop(key), self._cuts.get(key[1])
+        if cut is None and needs_cut(driver):  # That began after the request. The client's retry is refused.
+            reply(UNKNOWN)
+            return
         applier, applied = driver.applier, driver.applying.applied
         slots = applier.slots.owned()
         head = StateHead(SNAPSHOT_VERSION, applied, applier.revision, applier.log_time_ms, slots)
-        view = self._store.state_snapshot(driver.group, driver.epoch)
-        transfer = self._transfers[key] = _Transfer(head, view, self._beginning.pop(key))
-        transfer.asked_ms = now_ms
-        self._asked[key] = None
+        transfer = _Transfer(head, self._store.state_snapshot(driver.group, driver.epoch))
+        if cut is None:
+            self._add(key, transfer)
+            self._continue(now_ms, key, 0, reply)
+        else:
+            cut.unread[driver.group] = transfer
+            reply(encode_state_head(head))
+
+    def _add(self, key: tuple[GroupId, int], transfer: _Transfer) -> None:
+        self._transfers[key] = transfer
         finished = [known for known, other in self._transfers.items() if other.is_finished]
         for known in finished[:-TRANSFERS_MAX]:
-            self._end(known)
+            if known not in self._beginning:
+                self._end(known)

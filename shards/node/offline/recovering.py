@@ -38,6 +38,7 @@ from quorate.router.shardmap import NodeInfo
 from quorate.shards import logs
 from quorate.shards.node.offline.key_leases import longest_ttl_ms, revoke_short
 from quorate.shards.node.offline.ownership import keep_only, slots_after
+from quorate.shards.node.offline.reservations import committed_in, settle
 from quorate.shards.replica.group.applying import StateSink
 from quorate.shards.replica.interfaces.store import (
     Batch,
@@ -227,6 +228,10 @@ class Survivor:
         self._older: Final[dict[GroupId, set[int]]] = {}
         """The slots of each new group that an older replica becomes."""
         self._add_older()
+        self._committed: Final[set[bytes]] = set()
+        """The attempts at transactions across groups whose decision rows have survived."""
+        self._unsettled: Final[set[GroupId]] = set()
+        """The groups that have reservations or pauses at the end of their logs."""
         self.lease_ms = shortest_timeout_ms(timing_of(state).election_ms)
         """After :meth:`recover`: the longest lease that the old cluster is known to have granted."""
 
@@ -309,6 +314,7 @@ class Survivor:
                 for slot, epoch in keep(group, replicas[group], records=[]).items():
                     owned[slot] = max(owned.get(slot, (0, 0)), (epoch, group))
         owners, epochs = self._begin_again(replicas, owned, revision)
+        self._settle()
         self._drop_foreign(owners)
         next_group = max(self.state.next_group, max(replicas) + 1)
         next_replica = max(self.state.next_replica, max(replicas.values()) + 1)
@@ -340,6 +346,14 @@ class Survivor:
                 flush = partial(self._flush, applier, stored)
                 for type_, prefix in instances(state, applier.slots.owned()):
                     revoke_short(applier, state, type_, prefix, lock_wait_s or 0.0, flush=flush)
+
+    def _settle(self) -> None:
+        """Ends reservations and pauses. The decisions are known only when all logs are applied."""
+        for stored in self._store.replicas():
+            if stored.identity.group in self._unsettled:
+                with closing(self._applier(stored, self._store)) as applier:
+                    settle(applier, self._committed)
+                    self._flush(applier, stored)
 
     def _drop_foreign(self, owners: list[int]) -> None:
         """Deletes a group's copy of slots that moved to another one after its replica had stopped. The group
@@ -438,6 +452,9 @@ class Survivor:
         if records:
             applier.apply(encode_entry(applier.log_time_ms, records))
         else:
+            self._committed.update(committed_in(applier))
+            if applier.reserved or applier.across.pauses.is_paused:
+                self._unsettled.add(group)
             if group in self._older:
                 keep_only(applier, self._older[group], flush)
             flush()

@@ -2,6 +2,7 @@
 
 The groups keep their numbers and their slots. Sessions end, and so do moves of slots. The groups were not
 read at the same moment, so a slot on its way may be in two of them; then the later owner keeps it.
+Transactions across groups end first; see ``reservations.py``.
 
 The rest is a recovery (see ``recovering.py``): numbers continue from the time of day, and short leases end.
 """
@@ -19,7 +20,8 @@ from quorate.primitives.wire.records import Expire, encode_expire
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.balancing.slots import EVEN
 from quorate.shards.node.offline.ownership import apply_whole, keep_only
-from quorate.shards.node.offline.recovering import Survivor, sole_replica, store_replica
+from quorate.shards.node.offline.recovering import Survivor, first_revision, sole_replica, store_replica
+from quorate.shards.node.offline.reservations import committed_in, settle
 from quorate.shards.replica.group.applying import StateSink
 from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, Store, StoreDamaged
 from quorate.shards.replica.system.machine import SystemMachine
@@ -39,6 +41,8 @@ from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 Rows = Iterable[tuple[bytes, bytes]]
 
 _SESSIONS_A_STEP: Final = 1000
+_SETTLING_S: Final = 0.1
+"""Reservations get the revisions of this time before the new cluster's first one."""
 
 
 class Wishes(NamedTuple):
@@ -87,6 +91,8 @@ class Restoring:
         """The epoch of each group's rows."""
         self._revisions: Final[dict[GroupId, int]] = {}
         """The revision of each group in the backup."""
+        self._committed: Final[set[bytes]] = set()
+        """The attempts that have a decision row in the backup."""
         self._lease_ms = 0
         """The longest timeout of the sessions that were ended."""
         self._system = SystemMachine()
@@ -131,7 +137,7 @@ class Restoring:
             self._write(batch)
         owners = self._owners()
         groups = [group for group in self._epochs if group != SYSTEM_GROUP]
-        sessions = sum([self._settle(group, owners) for group in groups])
+        sessions = sum([self._settle(group, owners, now_s) for group in groups])
         tokens = self._admit(name, store_id, wishes)
         survivor = Survivor(self._store, store_id, self._pause)
         incarnation = survivor.recover(cluster_id, now_s, self._revisions)
@@ -154,23 +160,28 @@ class Restoring:
     # --- Groups -------------------------------------------------------------------------------------
 
     def _owners(self) -> dict[int, tuple[int, GroupId]]:
-        """The epoch and the group of each slot, by the groups' own states."""
+        """The epoch and the group of each slot, by the groups' own states. Also collects their decisions."""
         owners: dict[int, tuple[int, GroupId]] = {}
         for group in self._epochs:
             if group != SYSTEM_GROUP:
-                for slot, epoch in self._applier(group).slots.owned().items():
+                applier = self._applier(group)
+                self._committed.update(committed_in(applier))
+                for slot, epoch in applier.slots.owned().items():
                     owners[slot] = max(owners.get(slot, (0, SYSTEM_GROUP)), (epoch, group))
         missing = SLOTS - len(owners)
         if missing:
             raise StoreDamaged(f"the backup lacks {missing} of {SLOTS} slots")
         return owners
 
-    def _settle(self, group: GroupId, owners: dict[int, tuple[int, GroupId]]) -> int:
-        """Ends the moves and the sessions of a group. Returns the number of sessions."""
+    def _settle(self, group: GroupId, owners: dict[int, tuple[int, GroupId]], now_s: float) -> int:
+        """Ends the moves, the reservations and the sessions of a group. Returns the number of sessions."""
         applier = self._applier(group)
         self._revisions[group] = applier.revision
         own = {slot for slot, (_, owner) in owners.items() if owner == group}
         keep_only(applier, own, partial(self._flush, applier))
+        if applier.reserved:  # Programs may know the next revisions as the versions of other values.
+            applier.raise_revision(first_revision(applier.revision, now_s - _SETTLING_S))
+        settle(applier, self._committed)
         sessions = applier.sessions
         self._lease_ms = max([self._lease_ms, *(one.timeout_ms for one in sessions)])
         for at in range(0, len(sessions), _SESSIONS_A_STEP):

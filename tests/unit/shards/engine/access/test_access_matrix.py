@@ -170,6 +170,7 @@ ADMINISTRATION: Final = {
             "session-holds",
             "session-end",
             "backup",
+            "backup-cursors",
             "access",
             "access-switch",
             "user-set",
@@ -417,6 +418,7 @@ def test_operating_the_cluster_needs_rights_for_everything(users: Users, user: s
         *admin._of_cluster.operations,
         *admin._observation.of_groups,
         *admin._observation.of_nodes,
+        "backup-cursors",
         *admin._observation.of_this_node,
     }
     assert known == ADMINISTRATION.keys()

@@ -1,0 +1,179 @@
+"""Opens cursors on all data groups so that they show all of each transaction across groups, or none of it.
+
+Such a set of cursors is a *cut*. It takes three rounds: every group pauses COMMIT and FORGET, every leader
+opens a cursor, and every group resumes. So no decision row appears or vanishes while the cursors open.
+
+- If a transaction committed before the pause, each of its other slots had prepared by then. That slot's
+  cursor shows either the finished steps, or a reservation. In the second case the decision row still exists.
+- Otherwise the transaction has no decision row, and no slot has run its steps.
+
+A restore therefore runs the reservations that have a decision row, and drops the others.
+
+A pause expires, in case the backup dies. Safety does not depend on that time, since each group confirms in
+the third round that its pause has lasted. Slots may move between paused groups. A cut is void if it misses a
+slot, or if a group was created meanwhile, because that group did not pause.
+
+A cursor stays on its node when the leadership moves. If the node dies, all groups need a new cut.
+
+A cluster that has never run such a transaction needs no cut. A group that has a trace of one refuses to be
+read without a cut. So a backup without a cut has no part of any, even if the first one runs meanwhile.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.common import administer
+from quorate.ops.cli.exits import NOT_FOUND, UNAVAILABLE, Failure
+from quorate.primitives.errors import OutcomeUnknown, QuorateError
+from quorate.primitives.host.across.pauses import EXPIRED
+from quorate.primitives.wire.attempt_records import PAUSE_MS_MAX
+from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.router.client.client import Client
+from quorate.shards.engine.snapshots.backups import PROBE, decode_state_head
+from quorate.shards.node.offline.restoring import slots_missing
+
+PAUSE_MS: Final = 2000
+PAUSE_MS_A_GROUP: Final = 10
+"""The first try's pause expires after ``PAUSE_MS``, and this much for each group."""
+KEEP_S: Final = 5.0
+"""The interval at which the nodes are told that their cursors are still needed."""
+_AT_ONCE: Final = 50
+_CLOSE_S: Final = 1.0
+_ANSWER_S: Final = 10.0
+
+
+class CutLost(Exception):
+    """The cut is void or cannot be read, but another one may succeed. The message says why."""
+
+
+async def is_cut_needed(client: Client, groups: Iterable[int]) -> bool:
+    """Returns whether one of the groups has had a part in a transaction across groups. Raises Failure."""
+    for group in sorted(groups):
+        if await _probe(client, group):
+            return True
+    return False
+
+
+async def _probe(client: Client, group: int) -> bool:
+    try:
+        return bool(await administer(client, "backup", group, 0, PROBE))
+    except Failure as error:
+        if error.code != NOT_FOUND:
+            raise
+        return False  # The group was removed.
+
+
+class Cut:
+    """One try to open and read a cut. The methods raise :class:`CutLost` and Failure."""
+
+    def __init__(self, client: Client) -> None:
+        self._client: Final = client
+        self._id: Final = secrets.randbits(62)
+        self._tokens: Final[dict[int, bytes]] = {}
+        """The pause of each group that has not resumed yet."""
+        self._nodes: Final[dict[int, int]] = {}
+        """The node of each cursor that has not been read to its end, by group."""
+        self._used: Final[set[int]] = set()
+        """All nodes that have opened a cursor."""
+        self._kept_s = trio.current_time()
+        self.heads: Final[dict[int, bytes]] = {}
+        """The encoded ``StateHead`` of each group's cursor."""
+
+    async def open(self, patience: int) -> None:
+        """Opens the cursors. ``patience`` multiplies the time after which the pause expires."""
+        next_group, groups = await self._groups()
+        # A group without a leader must not keep the others paused.
+        await _for_each(groups, lambda group: _probe(self._client, group))
+        pause_ms = min(patience * (PAUSE_MS + PAUSE_MS_A_GROUP * len(groups)), PAUSE_MS_MAX)
+        with trio.move_on_after(pause_ms / 1000) as scope:
+            await _for_each(groups, lambda group: self._pause(group, pause_ms))
+            await _for_each(groups, self._open)
+            await _for_each(groups, self._resume)
+        if scope.cancelled_caught:
+            raise CutLost(f"the groups did not answer within {pause_ms} ms")
+        if (await self._groups())[0] != next_group:
+            raise CutLost("a group was added")
+        if slots_missing(decode_state_head(head).slots for head in self.heads.values()):
+            raise CutLost("slots moved between groups")
+
+    async def _groups(self) -> Any:
+        return await administer(self._client, "backup", SYSTEM_GROUP, self._id, "groups")
+
+    async def _pause(self, group: int, pause_ms: int) -> None:
+        self._tokens[group] = await self._ask("backup", group, "pause", pause_ms)
+
+    async def _open(self, group: int) -> None:
+        self._nodes[group], self.heads[group] = await self._ask("backup", group, "open")
+        self._used.add(self._nodes[group])
+
+    async def _resume(self, group: int) -> None:
+        await self._ask("backup", group, "resume", self._tokens[group])
+        del self._tokens[group]
+
+    async def piece(self, group: int, number: int) -> bytes:
+        """Returns a piece of a group's state; no bytes if its node has lost the cursor."""
+        if trio.current_time() - self._kept_s >= KEEP_S:
+            self._kept_s = trio.current_time()
+            await _for_each(sorted(set(self._nodes.values())), self._keep)
+        piece: bytes = await self._ask("backup-cursors", self._nodes[group], "read", group, number)
+        return piece
+
+    def finished(self, group: int) -> None:
+        """Notes that a group is saved, so the cut no longer depends on its node."""
+        del self._nodes[group]
+
+    async def _keep(self, node: int) -> None:
+        if not await self._ask("backup-cursors", node, "keep"):
+            raise CutLost(f"node {node} has lost its cursors")
+
+    async def close(self) -> None:
+        """Ends the remaining pauses and frees the cursors, even if the task is cancelled."""
+        requests: list[tuple[Any, ...]] = [
+            *(("backup", group, self._id, "resume", token) for group, token in self._tokens.items()),
+            *(("backup-cursors", node, self._id, "close") for node in sorted(self._used)),
+        ]
+
+        async def send(at: int) -> None:
+            with suppress(QuorateError):  # Pauses and cursors also expire.
+                await self._client.admin(*requests[at])
+
+        with trio.CancelScope(deadline=trio.current_time() + _CLOSE_S, shield=True):
+            await _for_each(range(len(requests)), send)
+
+    async def _ask(self, operation: str, to: int, *arguments: object) -> Any:
+        try:
+            with trio.move_on_after(_ANSWER_S):  # A dead node must not use up the command's whole timeout.
+                return await administer(self._client, operation, to, self._id, *arguments)
+        except OutcomeUnknown as error:
+            raise CutLost(str(error)) from None
+        except Failure as error:
+            if error.code not in (NOT_FOUND, UNAVAILABLE) and str(error) != EXPIRED:
+                raise
+            raise CutLost(str(error)) from None
+        raise CutLost("a node did not answer")
+
+
+async def _for_each(numbers: Iterable[int], call: Callable[[int], Awaitable[object]]) -> None:
+    """Runs ``call`` for several numbers at a time. After an error it starts no more calls, and raises that
+    error once the others have returned."""
+    left = iter(numbers)
+    errors: list[Exception] = []
+
+    async def work() -> None:
+        while not errors and (number := next(left, None)) is not None:
+            try:
+                await call(number)
+            except (CutLost, Failure, QuorateError) as error:
+                errors.append(error)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(_AT_ONCE):
+            nursery.start_soon(work)
+    if errors:
+        raise errors[0]

@@ -1,0 +1,132 @@
+"""Serves the admin requests of a client that takes a backup.
+
+``backup`` goes to a group's leader. Its arguments are the group, an id that the client has chosen, and:
+
+- a piece's number: replies with that piece of the group's state; see ``snapshots/backups.py``.
+- ``PROBE``: replies whether the group must be saved in a *cut*; see ``ops/backups/cuts.py``.
+- ``"groups"``, to group 0: replies with the number of the next new group, and all data groups.
+- ``"pause"`` and milliseconds: pauses the commits of transactions across groups, and replies with a token.
+- ``"open"``: opens a cursor, and replies with this node's id and the group's encoded ``StateHead``.
+- ``"resume"`` and the token: ends the pause. It fails unless the pause has lasted until now.
+
+``backup-cursors`` goes to a node that has cursors of a cut, whether or not it still leads their groups. Its
+arguments are the node, the id, and:
+
+- ``"read"``, a group and a piece's number: replies with that piece.
+- ``"keep"``: postpones the expiry of the cursors, and replies whether the node still has them.
+- ``"close"``: frees the cursors.
+"""
+
+from __future__ import annotations
+
+import struct
+from functools import partial
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_RESERVATIONS
+from quorate.primitives.wire.attempt_records import PAUSE_MS_MAX, NodeOp, node_record
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import decode_record
+from quorate.shards.engine.admin.outcome import Refusal, check_types
+from quorate.shards.engine.admin.pending_requests import REFUSED, UnderWay
+from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.snapshots.backups import NEEDS_CUT, PROBE, Backups, needs_cut
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+
+CURSORS: Final = "backup-cursors"
+_TOO_MANY: Final = "too many backups at once"
+_TOKEN: Final = struct.Struct(">8sQ")
+"""The name of a pause: half the boot id of the node that proposed it, and a count."""
+
+
+def continues_transfer(arguments: list[Any]) -> bool:
+    """Returns whether a ``backup`` request reads from a cursor that is already open. ``arguments`` excludes
+    the group."""
+    return len(arguments) == 2 and type(arguments[1]) is int and arguments[1] not in (0, PROBE)
+
+
+class BackupAdministration:
+    """Serves ``backup`` and ``backup-cursors``. The methods raise :class:`Refusal`."""
+
+    def __init__(self, context: NodeContext, backups: Backups, under_way: UnderWay) -> None:
+        self._context: Final = context
+        self._backups: Final = backups
+        self._under_way: Final = under_way
+        self._pauses = 0
+
+    def at_leader(self, now_ms: int, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
+        """Serves ``backup``. ``arguments`` excludes the group."""
+        types = [type(item) for item in arguments]
+        if types[:2] == [int, str]:
+            self._step_of_cut(now_ms, origin, driver, arguments)
+            return
+        if types != [int, int] or min(arguments) < 0:
+            raise Refusal("a backup needs the numbers of a transfer and a piece")
+        transfer, piece = arguments
+        if piece == PROBE:
+            self._under_way.reply(origin, needs_cut(driver))
+        elif not piece and needs_cut(driver):
+            raise Refusal(NEEDS_CUT)
+        elif not self._backups.ask(now_ms, driver, transfer, piece, partial(self._under_way.reply, origin)):
+            raise Refusal(_TOO_MANY, Code.OVERLOADED)
+
+    def _step_of_cut(self, now_ms: int, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
+        cut, step, *others = arguments
+        cluster = self._context.cluster.state
+        if cluster is None or cluster.level < LEVEL_OF_RESERVATIONS:  # The node may learn of it in a moment.
+            raise Refusal(f"this backup needs feature level {LEVEL_OF_RESERVATIONS}", Code.UNAVAILABLE)
+        has_data = driver.group != SYSTEM_GROUP
+        if step == "groups" and not has_data:
+            groups = [group for group in sorted(cluster.placements) if group != SYSTEM_GROUP]
+            self._under_way.reply(origin, [cluster.next_group, groups])
+        elif step == "pause" and has_data:
+            check_types(others, [int])
+            if not 0 < others[0] <= PAUSE_MS_MAX:
+                raise Refusal(f"a pause lasts from 1 to {PAUSE_MS_MAX} ms, not {others[0]}")
+            # Each record has its own token. Otherwise a repeated request could renew a pause that has
+            # expired, and hide the commits in between.
+            self._pauses += 1
+            token = _TOKEN.pack(self._context.boot_id, self._pauses)
+            record = node_record(NodeOp.PAUSE, [token, others[0]])
+            self._log(now_ms, origin, driver, record, value=encode_value(token))
+        elif step == "open" and has_data:
+            if not self._backups.open(now_ms, driver, cut, partial(self._opened, origin)):
+                raise Refusal(_TOO_MANY, Code.OVERLOADED)
+        elif step == "resume" and has_data:
+            check_types(others, [bytes])
+            if len(others[0]) != _TOKEN.size:
+                raise Refusal(f"the token of a pause has {_TOKEN.size} bytes, not {len(others[0])}")
+            self._log(now_ms, origin, driver, node_record(NodeOp.RESUME, others), value=b"")
+        else:
+            raise Refusal(f"a backup of group {driver.group} has no such step")
+
+    def _log(self, now_ms: int, origin: Origin, driver: GroupDriver, record: bytes, value: bytes) -> None:
+        context = self._context
+        logged = Origin(context.node, NodePart.ADMIN, self._under_way.wait(now_ms, origin, value))
+        driver.intake.propose(record, decode_record(record), logged, context.outbox)
+        context.groups.touch(driver)
+
+    def _opened(self, origin: Origin, head: bytes) -> None:
+        if head:
+            self._under_way.reply(origin, [self._context.node, head])
+        else:
+            self._under_way.refuse(origin, Refusal(REFUSED, Code.UNAVAILABLE))
+
+    def at_node(self, now_ms: int, origin: Origin, arguments: list[Any]) -> None:
+        """Serves ``backup-cursors``. ``arguments`` excludes the node."""
+        check_types(arguments[:2], [int, str])
+        cut, step, *others = arguments
+        if step == "read":
+            check_types(others, [int, int])
+            reply = partial(self._under_way.reply, origin)
+            self._backups.read(now_ms, GroupId(others[0]), cut, others[1], reply)
+        elif step == "keep":
+            self._under_way.reply(origin, self._backups.keep(now_ms, cut))
+        elif step == "close":
+            self._backups.close(cut)
+            self._under_way.reply(origin, True)
+        else:
+            raise Refusal("a backup's cursors have no such step")

@@ -1,0 +1,40 @@
+"""Ends the transactions across groups that were under way in a backup, or in the stores of survivors.
+
+A reservation runs its steps if any group has a decision row for it, and is dropped otherwise. The groups of a
+backup fit together (``ops/backups/cuts.py``), so that leaves all of a transaction or none. Survivors have
+stopped at different moments, and may leave half of one.
+
+The decision rows stay, so an interrupted recovery can be repeated. The running cluster forgets them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.wire.attempt_records import NodeOp, node_record
+from quorate.primitives.wire.records import Move, MoveStep, encode_move, encode_slots
+from quorate.shards.node.offline.ownership import apply_whole
+
+
+def committed_in(applier: Applier) -> set[bytes]:
+    """The ids of the attempts for which a group has decision rows."""
+    return {attempt for decided in applier.across.decisions.values() for attempt in decided}
+
+
+def settle(applier: Applier, committed: Container[bytes]) -> None:
+    """Ends all reservations and pauses of a group. Raises :class:`StoreDamaged`."""
+    records = [node_record(NodeOp.RESUME, [token]) for token in applier.across.pauses.tokens]
+    records += [
+        node_record(NodeOp.FINISH_ALL, [slot, attempt in committed], attempt)
+        for slot in sorted(applier.reserved)
+        for attempt in sorted(applier.reserved[slot].held)
+    ]
+    for move, frozen in applier.slots.frozen.items():
+        # The move goes on. Either it copies the slots again, or its target has them and settles them alike.
+        if not applier.reserved.keys().isdisjoint(frozen.slots):
+            thaw = Move(MoveStep.THAW, move, frozen.attempt, 0, b"")
+            freeze = Move(MoveStep.FREEZE, move, frozen.attempt, 0, encode_slots(frozen.slots))
+            records = [encode_move(thaw), *records, encode_move(freeze)]
+    for record in records:
+        apply_whole(applier, [record])

@@ -1,0 +1,39 @@
+"""Planted bugs in the backups of clusters that run transactions across groups."""
+
+from __future__ import annotations
+
+from quorate.primitives.host.across.attempts import Attempts
+from quorate.primitives.host.across.pauses import Pauses
+from quorate.primitives.replicated.machine import OK, Result
+from quorate.shards.engine.snapshots import backups
+from quorate.shards.node.offline import reservations
+from tests.mutations.registry import Patch, mutation, swap
+
+RULE = "a backup has all of a transaction or none"
+SUITES = ("backups-unit",)
+
+
+@mutation("backup-without-a-cut", "A backup reads one group after another.", rule=RULE, suites=SUITES)
+def _backup_without_a_cut(patch: Patch) -> None:
+    swap(patch, backups, "needs_cut", lambda driver: False)
+
+
+@mutation("commit-during-a-pause", "Transactions commit while cursors open.", rule=RULE, suites=SUITES)
+def _commit_during_a_pause(patch: Patch) -> None:
+    patch.setattr(Attempts, "is_paused", lambda self, command: False)
+
+
+@mutation("expired-pause-confirmed", "A group confirms a pause that has expired.", rule=RULE, suites=SUITES)
+def _expired_pause_confirmed(patch: Patch) -> None:
+    resume = Pauses.resume
+
+    def confirming(self: Pauses, token: bytes) -> Result:
+        resume(self, token)
+        return OK
+
+    patch.setattr(Pauses, "resume", confirming)
+
+
+@mutation("restore-ignores-decisions", "A restore drops every reservation.", rule=RULE, suites=SUITES)
+def _restore_ignores_decisions(patch: Patch) -> None:
+    swap(patch, reservations, "committed_in", lambda applier: set())

@@ -1,0 +1,236 @@
+"""A backup has all of a transaction across groups or none, whatever happens while it is taken."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from itertools import count
+from pathlib import Path
+
+import pytest
+import trio
+
+import quorate
+from quorate import step
+from quorate.ops.backups import cuts, restoring, saving
+from quorate.ops.backups.streaming import stream_backup
+from quorate.ops.cli.common import administer
+from quorate.ops.commands.cluster.changes import until_slots_rest
+from quorate.primitives.host.across.attempts import TICK_MS
+from quorate.router.slots import slot_of_name
+from quorate.shards.engine.snapshots.backups import TRANSFERS_MAX
+from quorate.shards.node.offline.restoring import Wishes
+from tests.helpers.replicas import NAMES, configs, members
+from tests.helpers.waiting import guard_each_wait
+
+pytestmark = pytest.mark.cluster
+
+
+class Bank:
+    """An account in group 1 and one in group 2, whose sum is 0. It also stands in for a backup's client, so
+    that a test can act between the backup's requests."""
+
+    def __init__(self, client, folder, shard_map):
+        self.client, self.backup, self.shard_map = client, folder / "backup", client.shard_map
+        self.slots = {}
+        for group in (1, 2):
+            slots = ((f"a{at}", slot_of_name(shard_map.salt, "", f"a{at}")) for at in count())
+            self.slots.update([next(one for one in slots if shard_map.group(one[1]) == group)])
+        self.asked = []
+        """The group or node of each request, and its arguments after the backup's id."""
+        self.before = {}
+        """What to run once, before the request that ends with these arguments."""
+        self.between_cursors = None
+        """What to run once, after group 1 has opened its cursor and before group 2 does."""
+        self.first_pause_ms = 60_000
+        self.id = 0
+        self._opened = trio.Event()
+
+    async def transfer(self):
+        one, other = map(self.client.counter, self.slots)
+        await self.client.transact(step(one.increment), step(other.decrement), across_groups=True)
+
+    async def move(self, slot, group):
+        await administer(self.client, "slot-move", group, slot, slot)
+        await until_slots_rest(self.client)
+
+    async def admin(self, operation, to, backup, *arguments):
+        asked, self.id = (to, *arguments), backup
+        self.asked.append(asked)
+        for end in [end for end in self.before if asked[-len(end) :] == end]:
+            await self.before.pop(end)()
+        if arguments[0] == "pause" and not self._opened.is_set():
+            arguments = "pause", self.first_pause_ms
+        if asked == (2, "open") and self.between_cursors:
+            await self._opened.wait()
+            act, self.between_cursors = self.between_cursors, None
+            await act()
+        answer = await self.client.admin(operation, to, backup, *arguments)
+        if asked == (1, "open"):
+            self._opened.set()
+        return answer
+
+    @property
+    def cuts(self):
+        return self.asked.count((1, "open"))
+
+    async def save(self):
+        await saving.save(self, self.backup)
+
+    async def restored(self):
+        new = configs(self.backup.with_name("new"), "n1")
+        restoring.restore(self.backup, Path(new["n1"].data), "n1", Wishes(), lock_wait_s=0)
+        async with members(new) as replicas, replicas["n1"].client() as client:
+            with guard_each_wait():
+                return [await client.counter(name).get() for name in self.slots]
+
+
+@pytest.fixture(autouse=True)
+def patient_backups(monkeypatch):
+    monkeypatch.setattr(cuts, "PAUSE_MS", 60_000)
+    monkeypatch.setattr(cuts, "_ANSWER_S", 60.0)
+
+
+@asynccontextmanager
+async def banking(folder, names=("n1",), groups=2):
+    async with members(configs(folder, *names, groups=groups)) as replicas, replicas["n1"].client() as client:
+        with guard_each_wait():
+            yield Bank(client, folder, await client.shard_map())
+
+
+async def test_a_backup_pauses_nothing_until_the_first_transaction_even_if_that_runs_meanwhile(tmp_path):
+    async with banking(tmp_path) as bank:
+        await bank.save()
+        assert all(type(asked[1]) is int for asked in bank.asked)
+        bank.before[2, 0] = bank.transfer
+        await bank.save()
+    assert await bank.restored() == [1, -1]
+
+
+async def test_no_transaction_commits_while_the_cursors_open(tmp_path):
+    async with banking(tmp_path) as bank, trio.open_nursery() as nursery:
+        done = trio.Event()
+
+        async def transfer():
+            await bank.transfer()
+            done.set()
+
+        async def try_to_transfer():
+            nursery.start_soon(transfer)
+            with trio.move_on_after(0.5):
+                await done.wait()
+
+        await bank.transfer()
+        bank.between_cursors = try_to_transfer
+        await bank.save()
+    assert await bank.restored() == [1, -1]
+
+
+async def test_a_pause_that_expires_lets_transactions_go_on_and_voids_the_cut(tmp_path):
+    async with banking(tmp_path) as bank:
+
+        async def transfer_and_repeat_the_pauses():
+            await bank.transfer()
+            for group in (1, 2):
+                await bank.client.admin("backup", group, bank.id, "pause", 60_000)
+
+        await bank.transfer()
+        bank.first_pause_ms, bank.between_cursors = 200, transfer_and_repeat_the_pauses
+        await bank.save()
+    assert await bank.restored() == [2, -2]
+
+
+@pytest.mark.long("scenarios")
+async def test_a_group_that_is_added_meanwhile_voids_the_cut(tmp_path):
+    async with banking(tmp_path) as bank:
+        await bank.transfer()
+        bank.between_cursors = lambda: administer(bank.client, "group-add", 1)
+        await bank.save()
+    assert (3, "open") in bank.asked
+    assert await bank.restored() == [1, -1]
+
+
+@pytest.mark.parametrize(("account", "target", "tries"), [(0, 2, 1), (1, 1, 2)], ids=["twice", "missed"])
+async def test_a_slot_that_moves_while_the_cursors_open_is_saved(tmp_path, account, target, tries):
+    async with banking(tmp_path) as bank:
+        await bank.transfer()
+        bank.between_cursors = lambda: bank.move(list(bank.slots.values())[account], target)
+        await bank.save()
+    assert (await bank.restored(), bank.cuts) == ([1, -1], tries)
+
+
+@pytest.mark.long("scenarios")
+async def test_a_cut_outlives_the_leaders_and_replicas_of_its_groups(tmp_path, monkeypatch):
+    monkeypatch.setattr(cuts, "KEEP_S", 0.0)
+    async with banking(tmp_path, NAMES) as bank:
+
+        async def change():
+            await bank.transfer()
+            other = (await administer(bank.client, "group", 1))["leader"] % len(NAMES) + 1
+            while await administer(bank.client, "group-transfer", 1, other):  # noqa: ASYNC110
+                await trio.sleep(0.05)
+            await administer(bank.client, "group-remove", -1, 2)
+            await until_slots_rest(bank.client)
+
+        await bank.transfer()
+        bank.before["read", 1, 0] = change
+        await bank.save()
+    assert not bank.before
+    assert await bank.restored() == [1, -1]
+
+
+async def test_a_stream_of_many_groups_starts_over_when_a_node_has_lost_its_cursors(tmp_path):
+    async with banking(tmp_path, groups=2 * TRANSFERS_MAX) as bank:
+
+        async def lose():
+            await bank.transfer()
+            await bank.client.admin("backup-cursors", 1, bank.id, "close")
+
+        await bank.transfer()
+        bank.before["read", 2, 0] = lose
+        async with await trio.open_file(bank.backup, "wb") as file:
+            await file.write(await stream_backup(bank, file.write))
+    assert await bank.restored() == [2, -2]
+
+
+async def test_a_cancelled_backup_leaves_no_pause_and_no_cursor(tmp_path, monkeypatch):
+    monkeypatch.setattr(cuts, "_CLOSE_S", 60.0)
+    async with banking(tmp_path) as bank:
+
+        async def cancel():
+            scope.cancel()
+
+        await bank.transfer()
+        bank.first_pause_ms, bank.between_cursors = 300_000, cancel
+        with trio.CancelScope() as scope:
+            await bank.save()
+        assert scope.cancelled_caught
+        assert not await bank.client.admin("backup-cursors", 1, bank.id, "keep")
+        await bank.transfer()
+
+
+async def test_an_older_command_cannot_read_a_transactions_slot_wherever_it_moves(tmp_path):
+    async with banking(tmp_path, groups=3) as bank:
+        await bank.transfer()
+        await trio.sleep(2.5 * TICK_MS / 1000)  # Only the data remain of the transaction.
+        assert await bank.client.admin("backup", 3, 1, 0)
+        await bank.move(min(bank.slots.values()), 3)
+        for group in (1, 2, 3):
+            with pytest.raises(quorate.ProtocolError, match="command of the nodes' release"):
+                await bank.client.admin("backup", group, 2, 0)
+
+
+async def test_bad_steps_of_a_cut_are_refused(tmp_path):
+    async with banking(tmp_path) as bank:
+        for operation, to, *arguments in (
+            ("backup", 0, "pause", 1),
+            ("backup", 1, "pause", 0),
+            ("backup", 1, "pause", 1 << 40),
+            ("backup", 1, "pause"),
+            ("backup", 1, "resume", b""),
+            ("backup", 1, "groups"),
+            ("backup-cursors", 1),
+            ("backup-cursors", 1, "read", 1),
+            ("backup-cursors", 1, "open"),
+        ):
+            with pytest.raises(quorate.ProtocolError, match=r"no such step|other arguments|, not \d"):
+                await bank.client.admin(operation, to, 1, *arguments)
