@@ -3,7 +3,9 @@
     python -P tests/compat/state_of_level_14.py DIRECTORY
 
 A state machine has tables with lengths, a timer with its owner in the key, and a Unix time. It has skipped a
-version. Another one has tables that release 1.0 has mixed up.
+version. Another one has tables that release 1.0 has mixed up. Of three transactions across groups, one is
+finished, one has a decision row and a reservation, and one has only a reservation. A backup has died in its
+pause.
 """
 
 from __future__ import annotations
@@ -16,11 +18,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from quorate import blocking
+import trio
+
+from quorate import blocking, connect, step
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.harness.ports import free_node_port
 from tests.compat.former import take_former_release
 from tests.helpers.devprocess import CODE, quorate
+from tests.helpers.unfinished_attempts import begin_to_set
 from tests.helpers.waiting import wait_until
 
 MODULE = """
@@ -95,6 +100,16 @@ def fill(data: Path) -> None:
         wait_until(lambda: quorate("cluster", "upgrade", url=url).returncode == 0)
         client.machine("till", kind="Till").call("open")
         client.machine("till", kind="Till:3").call("note", unix_ms())
+        trio.run(_transact, url)
+
+
+async def _transact(url: str) -> None:
+    async with connect(url) as client:
+        await client.transact(*[step(client.counter(name).set, 1) for name in "abcd"], across_groups=True)
+        await begin_to_set(client, {"a": 2, "b": 2}, commits=True)
+        await begin_to_set(client, {"c": 3, "d": 3}, commits=False)
+        for group in (1, 2):
+            await client.admin("backup", group, 1, "pause", 2000)
 
 
 def check(url: str) -> None:
@@ -106,6 +121,8 @@ def check(url: str) -> None:
         assert 0 <= late_ms < 10_000, "a replayed command has the time of its entry"
         assert now_ms >= before_ms
         assert client.machine("damaged").ask("show")[:2] == [{"b": 5}, 1]
+        reads = [step(client.counter(name).get) for name in "abcd"]
+        assert client.transact(*reads, across_groups=True) == (2, 2, 1, 1)
 
 
 if __name__ == "__main__":
