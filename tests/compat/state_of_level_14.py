@@ -121,8 +121,13 @@ def check(url: str) -> None:
         assert 0 <= late_ms < 10_000, "a replayed command has the time of its entry"
         assert now_ms >= before_ms
         assert client.machine("damaged").ask("show")[:2] == [{"b": 5}, 1]
+    trio.run(_check_transactions, url)
+
+
+async def _check_transactions(url: str) -> None:
+    async with connect(url) as client:
         reads = [step(client.counter(name).get) for name in "abcd"]
-        assert client.transact(*reads, across_groups=True) == (2, 2, 1, 1)
+        assert await client.transact(*reads, across_groups=True) == (2, 2, 1, 1)
 
 
 if __name__ == "__main__":
