@@ -356,6 +356,8 @@ class Applying:
             proposed = None
         undelivered, before = self.undelivered, self.applier.revision
         origins: Sequence[Origin] = ()
+        across = self.applier.across
+        broken = across.broken
         try:
             applied = self.applier.apply(entry.data, None if proposed is None else proposed.records)
         except BadRecord as error:
@@ -377,6 +379,10 @@ class Applying:
                     self.waiters.add_deferred(self.applier.session_table.registration(record), record, origin)
                 if type(record) is not Command:
                     self._applied_own(record, answer, now_ms)
+        if across.broken != broken:
+            outbox.alarm(
+                f"group {self._group}: a committed transaction's steps failed in entry {entry.index}"
+            )
         if self.conflicts.lines:
             self.conflicts.applied(None if proposed is None else proposed.records)
         if applied.deferred or applied.ended:
