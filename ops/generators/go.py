@@ -53,7 +53,11 @@ def _local(name: str) -> str:
 
 
 def _option(field: Field) -> str:
-    special = {("position", "position"): "After", ("limit", "seconds"): "WithTimeLimit"}
+    special = {
+        ("position", "position"): "After",
+        ("limit", "seconds"): "WithTimeLimit",
+        ("across_groups", "bool"): "AcrossGroups",
+    }
     return special.get((field.name, field.type), f"With{_public(field.name)}")
 
 
@@ -83,7 +87,8 @@ class _Writer:
         self._dependencies: Final = Dependencies(schema)
         self._options: Final[dict[str, list[Field]]] = {}
         for message in schema.messages.values():
-            if message.role in ("request", "target"):
+            # Transact's last parameter is its steps, so its option is a second method, in calls.go.
+            if message.role in ("request", "target") and message.name != "ClientServiceTransactRequest":
                 for one in _optional(message.fields):
                     self._options.setdefault(_option(one), []).append(one)
         self._spelling: Final = (

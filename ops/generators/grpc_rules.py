@@ -220,10 +220,11 @@ DOCS: Final = {
     "EtcdDelete.flags": "1: return the previous entries.",
     "EtcdRange.flags": "Added up. 1: only keys, 2: only the count, 4: in reverse, 8: without a count.",
     "Client.transact": (
-        "Makes up to 64 calls at one moment, all of them or none, and returns the result of each. All "
-        "primitives have the same key `together`, or all steps use one primitive without partitions. No step "
-        "may wait for other clients. Each step sees what the earlier ones changed.\n\nFails with NotApplied "
-        "if a step fails, or if its condition does not hold."
+        "Makes up to 64 calls at one moment, all of them or none, and returns the result of each. Without "
+        "`across_groups`, all primitives have the same key `together`, or all steps use one primitive without"
+        " partitions. With it, steps may use any primitives of one namespace, from feature level 14 on. No "
+        "step may wait for other clients. Each step sees what the earlier ones changed.\n\nFails with "
+        "NotApplied if a step fails, or if its condition does not hold."
     ),
     "Kv.grant": (
         "Returns the number of a new lease, for entries that are removed when it ends. Without `ttl` it lasts"

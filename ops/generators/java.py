@@ -277,9 +277,7 @@ class _Writer:
         """The comment of a method, and its parameters before the options."""
         required = [one for one in fields if one.label != "optional"]
         optional = [one for one in fields if one.label == "optional"]
-        for one in optional:
-            kind = "Object" if self.variables(one.type) else self.type(one.type)
-            self.options.setdefault(_name(one.name), set()).add(UNBOXED.get(kind, kind))
+        self.add_options(optional)
         names = _join((*(f"`{one.name}` ({self.type(one.type)})" for one in optional), *more)) or "none"
         tags = [
             *(f"param {_name(one.name)} {one.doc}" for one in required if one.doc),
@@ -287,6 +285,12 @@ class _Writer:
         ]
         parameters = [f"{self.field_type(one, is_argument=True)} {_name(one.name)}" for one in required]
         return self.doc(doc, tags), parameters
+
+    def add_options(self, optional: list[Field]) -> None:
+        """Notes the fields that need a factory in the class ``Option``."""
+        for one in optional:
+            kind = "Object" if self.variables(one.type) else self.type(one.type)
+            self.options.setdefault(_name(one.name), set()).add(UNBOXED.get(kind, kind))
 
     def argument(self, field: Field, splits: str = "", *, is_inherited: bool = False) -> str:
         codec = "Codec.NOTE" if field.name in rules.NOTES else self.codec(field.type)
@@ -510,7 +514,8 @@ class _Writer:
         return _block(_join(("static", _angled(variables), head), " "), body)
 
     def wire(self) -> str:
-        target, steps = self.messages["ClientServiceTransactRequest"].fields[:2]
+        target, steps, *options = self.messages["ClientServiceTransactRequest"].fields
+        self.add_options(options)
         numbers = {
             "TARGET": target,
             "STEPS": steps,
@@ -533,6 +538,10 @@ class _Writer:
             _block(
                 "static QuorateException error(String kind, String message, Retry retry)",
                 f"return switch (kind) {{\n{cases}}};",
+            ),
+            _block(
+                "static void putTransactOptions(Request request)",
+                f"request{''.join(map(self.argument, options))};",
             ),
             *(self.message_codec(one) for one in self.messages.values() if one.role in roles),
         )

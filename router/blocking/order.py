@@ -6,8 +6,8 @@ than writes, and some calls make several requests. Such calls wait here for the 
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Mapping
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterable, Mapping
 from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Final
@@ -54,15 +54,15 @@ _LONGER: Final = {
 class Turn:
     """The place of a call among those of its thread."""
 
-    __slots__ = ("is_urgent", "kind", "name", "place")
+    __slots__ = ("is_urgent", "kind", "name", "places")
 
     def __init__(self, owner: Any, kind: str) -> None:
         """``owner`` is a handle or a grant of the async client."""
         key, self.name = split_name(owner._ref.name)
-        self.place: Final = (owner._ref.namespace, key or self.name, key is None)
-        """Co-located primitives share it, since a transaction concerns several of them."""
+        self.places: tuple[object, ...] = ((owner._ref.namespace, key or self.name, key is None),)
+        """Co-located primitives share a place. Only a transaction across groups has several."""
         self.kind: Final = kind
-        self.is_urgent: Final = isinstance(owner, Held)
+        self.is_urgent = isinstance(owner, Held)
         """A release must be sent even if its caller gives up, so the calls of a grant never wait here."""
 
 
@@ -86,16 +86,31 @@ def turn_of(method: Any, kind: str | None = None, options: Mapping[str, Any] | N
     return Turn(owner, kind)
 
 
+def turn_across_groups(methods: Iterable[Any]) -> Turn | None:
+    """The turn for a transaction that keeps its order with the calls on each step's primitive."""
+    turns = [turn for method in methods if (turn := turn_of(method, ALONE)) is not None]
+    if not turns:
+        return None
+    whole = turns[0]
+    whole.places = tuple({place for turn in turns for place in turn.places})
+    whole.is_urgent = all(turn.is_urgent for turn in turns)
+    return whole
+
+
 class _Lane:
     """The unfinished calls of one thread in one place."""
 
-    def __init__(self) -> None:
+    def __init__(self, key: object) -> None:
+        self.key: Final = key
         self.calls = 0
-        self.door: Final = trio.StrictFIFOLock()
-        """Held by the first call that has to wait, so that no later one passes it."""
+        self.waiting: Final[OrderedDict[trio.lowlevel.ParkingLot, None]] = OrderedDict()
+        """Where each waiting call sleeps, oldest first. No later call passes them."""
         self.running: Final[Counter[tuple[str, str]]] = Counter()
         """By primitive and kind."""
-        self.changed: Final = trio.lowlevel.ParkingLot()
+
+    def wake_first(self) -> None:
+        if self.waiting:
+            next(iter(self.waiting)).unpark()
 
     def is_in_the_way(self, turn: Turn) -> bool:
         wanted = _BEGINS_AS.get(turn.kind, turn.kind)
@@ -103,6 +118,20 @@ class _Lane:
             if ALONE in (kind, wanted) or (name == turn.name and kind != wanted):
                 return True
         return False
+
+
+async def _wait_in(lanes: list[_Lane], turn: Turn) -> None:
+    """Waits until a call may begin. It joins all lanes at once, so it waits only for earlier calls."""
+    own = trio.lowlevel.ParkingLot()
+    for lane in lanes:
+        lane.waiting[own] = None
+    try:
+        while any(next(iter(lane.waiting)) is not own or lane.is_in_the_way(turn) for lane in lanes):
+            await own.park()
+    finally:
+        for lane in lanes:
+            del lane.waiting[own]
+            lane.wake_first()
 
 
 class Order:
@@ -115,33 +144,43 @@ class Order:
         self.numbers: Final = count()
 
     def is_clear(self, caller: object, turn: Turn) -> bool:
-        """Whether all earlier calls of ``caller`` in that place have been handed over."""
-        return (caller, turn.place) not in self._lanes and not self._over
+        """Whether all earlier calls of ``caller`` in the turn's places have been handed over."""
+        if self._lanes:
+            for place in turn.places:
+                if (caller, place) in self._lanes:
+                    return False
+        return not self._over
 
     async def run(self, caller: object, turn: Turn, call: Callable[[], Any]) -> Any:
         """Awaits ``call`` once the earlier calls of ``caller`` let it."""
-        key, running = (caller, turn.place), (turn.name, turn.kind)
-        lane = self._lanes.get(key) or self._lanes.setdefault(key, _Lane())
-        lane.calls += 1
+        lanes, running, must_wait = [], (turn.name, turn.kind), False
+        for place in turn.places:
+            key = caller, place
+            lane = self._lanes.get(key) or self._lanes.setdefault(key, _Lane(key))
+            lane.calls += 1
+            lanes.append(lane)
+            if lane.waiting or lane.is_in_the_way(turn):
+                must_wait = not turn.is_urgent
         try:
-            if not turn.is_urgent and (lane.door.locked() or lane.is_in_the_way(turn)):
-                async with lane.door:
-                    while lane.is_in_the_way(turn):
-                        await lane.changed.park()
+            if must_wait:
+                await _wait_in(lanes, turn)
             if turn.kind in _BEGINS_AS:
                 return await call()
-            lane.running[running] += 1
+            for lane in lanes:
+                lane.running[running] += 1
             try:
                 return await call()
             finally:
-                lane.running[running] -= 1
-                if not lane.running[running]:
-                    del lane.running[running]
-                    lane.changed.unpark()
+                for lane in lanes:
+                    lane.running[running] -= 1
+                    if not lane.running[running]:
+                        del lane.running[running]
+                        lane.wake_first()
         finally:
-            lane.calls -= 1
-            if not lane.calls:
-                del self._lanes[key]
+            for lane in lanes:
+                lane.calls -= 1
+                if not lane.calls:
+                    del self._lanes[lane.key]
 
     async def hand_over(self, number: int, finish: Callable[[], object]) -> None:
         """Calls ``finish`` after that of all earlier calls that have their answers.

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 
 import pytest
+import trio
+import trio.testing
 
 import quorate.blocking
 from quorate.router.blocking import order
@@ -84,6 +86,56 @@ def test_a_transaction_keeps_its_place_among_the_calls_of_its_primitives(client)
         futures.append(client.submit(second.add, 1))
         client.submit(client.transact, quorate.step(first.add, 1), quorate.step(second.add, 1))
     assert results(futures) == list(range(1, 20, 2))
+
+
+def test_a_transaction_across_groups_keeps_its_place_on_the_primitive_of_each_step(client):
+    chance, counts = random.Random(SEED), {f"ordered {number}": 0 for number in range(4)}
+    futures, expected = [], []
+    for _ in range(60):
+        names = chance.sample(list(counts), chance.choice([1, 1, 2, 3]))
+        counts.update({name: counts[name] + 1 for name in names})
+        steps = [(client.counter(name).add, 1) for name in names]
+        if len(steps) == 1:
+            futures.append(client.submit(*steps[0]))
+            expected.append(counts[names[0]])
+        else:
+            futures.append(client.submit(client.transact, *steps, across_groups=True))
+            expected.append(tuple(counts[name] for name in names))
+    reads = [(client.counter(name).get,) for name in ("ordered and idle", *counts)]
+    assert client.transact(*reads, across_groups=True, timeout=GUARD_S) == (0, *counts.values())
+    assert results(futures) == expected
+
+
+def test_a_transaction_across_groups_waits_for_earlier_calls_even_if_it_begins_with_a_grant(client):
+    entries = client.map("fenced entries")
+    with client.lock("fence").acquire() as grant:
+        for number in range(20):
+            client.submit(entries.put_many, {"k": number})
+        assert client.transact((grant.check,), (entries.get, "k"), across_groups=True) == (True, 19)
+
+
+async def test_a_waiting_transaction_holds_up_only_its_own_primitives_until_it_is_cancelled(client):
+    lanes, begun, scopes = order.Order(), [], {}
+
+    async def call(names):
+        async def begin():
+            begun.append(names)
+            await trio.sleep_forever()
+
+        turn = order.turn_across_groups(client.counter(name)._find().add for name in names)
+        with trio.CancelScope() as scopes[names]:
+            await lanes.run("a thread", turn, begin)
+
+    async with trio.open_nursery() as nursery:
+        for names in ("a", "ba", "cb", "c", "d"):
+            nursery.start_soon(call, names)
+            await trio.testing.wait_all_tasks_blocked()
+        assert begun == ["a", "d"]
+        scopes["ba"].cancel()
+        await trio.testing.wait_all_tasks_blocked()
+        assert begun == ["a", "d", "cb"]
+        nursery.cancel_scope.cancel()
+    assert not lanes._lanes
 
 
 def test_a_removal_that_has_to_find_the_stored_form_keeps_its_place(client):

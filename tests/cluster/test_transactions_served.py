@@ -185,6 +185,48 @@ def test_the_command_line_changes_all_or_nothing(run) -> None:
     assert run("counter", "get", "stock", "--together", "")[0] == 2
 
 
+def test_across_groups_each_step_of_the_command_line_has_its_own_key(run, client) -> None:
+    steps = ("counter add tea -1 --together east", "counter add tea 1 --together=west", "counter add tea 5")
+    once = "map put moved tea yes --if-absent"
+    code, _, errors = run("transact", *steps)
+    assert code == 2 and "--across-groups" in errors
+    assert run("transact", "--across-groups", *steps, once)[0] == 0
+    code, _, errors = run("transact", "--across-groups", *steps, once)
+    assert code == 4 and f"step 4, `{once}`, did not meet its condition" in errors
+    code, output, _ = run("transact", "--across-groups", "--together", "north", *steps, "-w", "json")
+    assert (code, [row["prints"] for row in json.loads(output)]) == (0, ["-2", "2", "5"])
+    openers = (*map(client.together, ("east", "west", "north")), client)
+    assert [opener.counter("tea").get() for opener in openers] == [-2, 2, 5, 5]
+
+
+def test_threads_complete_each_task_with_its_transfer_across_groups(client) -> None:
+    jobs, accounts = client.work_queue("transfers"), client.map("accounts of threads")
+    jobs.submit_many(["ab", "bc", "ca", "ba"] * 5)
+
+    def work(_) -> None:
+        while task := jobs.try_take():
+            payer, payee = task.value
+            steps = (task.complete,), (accounts.increment, payer, -1), (accounts.increment, payee, 1)
+            client.transact(*steps, across_groups=True, timeout=GUARD_S)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(work, range(4)))
+    assert (dict(accounts.items()), jobs.stats().completed) == ({"a": 5, "b": -5, "c": 0}, 20)
+
+
+def test_each_kind_of_blocking_grant_fences_any_write_across_groups(client) -> None:
+    data = client.map("fenced from afar")
+    taking = (client.lock("far lock").try_acquire,), (client.semaphore("far", permits=1).try_acquire,)
+    grants = (*client.transact(*taking, across_groups=True), client.election("far leader").stand("me"))
+    for count, grant in enumerate(grants, 1):
+        steps = (data.increment, "k"), (grant.check,)
+        with grant:
+            assert client.transact(*steps, across_groups=True) == (count, True)
+        with pytest.raises(quorate.NotApplied) as refused:
+            client.transact(*steps, across_groups=True)
+        assert (refused.value.index, data.get("k")) == (1, count)
+
+
 def test_a_key_lock_fences_its_key_in_a_partitioned_map(client) -> None:
     accounts = client.map("fenced accounts")
     with accounts.lock("alice") as grant:

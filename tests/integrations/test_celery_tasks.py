@@ -60,11 +60,28 @@ def test_a_task_is_sent_if_and_only_if_its_transaction_takes_effect(app: Any, qu
     assert ready(app, "celery") == []
 
 
+@pytest.mark.parametrize(("name", "queue"), [("bill", "celery"), ("ship", "shipping")])
+def test_across_groups_a_task_goes_to_any_queue(
+    app: Any, quorate_client: Client, name: str, queue: str
+) -> None:
+    def sell(order: int) -> None:
+        sending = quorate.celery.step(quorate_client, app.signature(name, [order]))
+        selling = quorate.step(quorate_client.map("sold").put_if_absent, "tea", order)
+        quorate_client.transact(sending, selling, across_groups=True)
+
+    sell(7)
+    with pytest.raises(quorate.NotApplied):
+        sell(8)
+    assert [message.payload[0] for message in ready(app, queue)] == [[7]]
+
+
 async def test_an_async_client_takes_the_step_too(app: Any, quorate_url: str) -> None:
     async with quorate.connect(quorate_url) as client:
         shop = client.together("shop")
         await shop.transact(quorate.celery.step(shop, app.signature("ship", [7])))
-    assert len(ready(app, "shipping")) == 1
+        both = [quorate.celery.step(client, app.signature(name)) for name in ("ship", "bill")]
+        await client.transact(*both, across_groups=True)
+    assert (len(ready(app, "shipping")), len(ready(app, "celery"))) == (2, 1)
 
 
 def test_what_cannot_be_a_step_is_refused_with_the_remedy(app: Any, quorate_client: Client) -> None:

@@ -188,6 +188,29 @@ def test_a_transaction_takes_effect_as_a_whole_with_its_grants(api, python):
     assert (shop.counter("stock").get(), shop.work_queue("jobs").stats().completed) == (7, 1)
 
 
+def test_a_transaction_across_groups_takes_checks_and_ends_grants(api, python):
+    def transact(*steps, across_groups=True):
+        return api.call("Client.Transact", {}, steps=steps, across_groups=across_groups)
+
+    python.work_queue("jobs").submit(1)
+    methods = {"Lock.TryAcquire": "till", "WorkQueue.TryTake": "jobs"}
+    taking = [packed(method, target={"name": name}) for method, name in methods.items()]
+    with pytest.raises(Failed, match="across_groups"):
+        transact(*taking, across_groups=False)
+    grant, task = (
+        {"held": message(method, "Response").FromString(one.response).result.held}
+        for method, one in zip(methods, transact(*taking), strict=True)
+    )
+    fence = packed("Grant.Check", target=grant)
+    count = packed("Map.Increment", target={"name": "done"}, key=cbor("a"))
+    transact(fence, packed("Task.Complete", target=task), count)
+    assert api.call("Grant.Release", grant)
+    with pytest.raises(Failed) as failed:
+        transact(count, fence)
+    assert (failed.value.error.kind, failed.value.error.index) == ("NotApplied", 1)
+    assert (python.map("done").get("a"), python.work_queue("jobs").stats().completed) == (1, 1)
+
+
 def test_a_step_of_two_kinds_is_refused_and_not_cut_to_one(api):
     both = {"put": {"key": cbor(1), "value": cbor(1)}, "get": {"key": cbor(1)}}
     request = encode("KvServiceTransactRequest", target=encode("KvTarget", name="k"), then=[both])

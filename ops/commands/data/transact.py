@@ -14,6 +14,9 @@ $ printf '%s\n' 'counter add stock -1' 'map put orders 7 {"item": "tea"}' > sale
 $ quorate transact --together 'shop 17' @sale.txt > answers
 $ quorate --together 'shop 17' map get orders 7
 {"item": "tea"}
+$ quorate transact --across-groups 'counter add stock -1 --together "shop 17"' 'counter add sales 1' > answers
+$ quorate counter get sales
+1
 ```
 
 A row has what the step would print on its own. In JSON it also has the step's whole `answer`.
@@ -38,6 +41,7 @@ Invalid JSON that contains quotes, such as `{"age": 3,}`, is refused. Quote all 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from importlib import import_module
 from typing import Annotated, Any, Final, NamedTuple
 
@@ -74,15 +78,17 @@ async def transact(
     first: Annotated[str, Parameter(metavar="STEP")],
     /,
     *more: Annotated[str, Parameter(metavar="STEP")],
+    across_groups: bool = False,
     common: Naming = NAMING,
 ) -> int:
     """Change several primitives at once: all steps take effect, or none.
 
     Example: quorate transact --together 'shop 17' 'counter add stock -1' 'log append audit sold'
 
-    Each step is a command of a type, as one argument and without `quorate`. It must not wait or list. All
-    primitives must be co-located under the key of --together, or all steps must use one primitive. If that
-    has partitions, all steps must name the same key.
+    Each step is a command of a type, as one argument and without `quorate`. It must not wait or list.
+
+    Without --across-groups, all primitives must be co-located under the key of --together, or all steps must
+    use one primitive. If that has partitions, all steps must name the same key.
 
     The command prints a row for each step. Exit code 4: a step did not meet its condition, and none took
     effect.
@@ -94,6 +100,9 @@ async def transact(
         inside a step work as in a shell, but JSON objects and lists need none.
     more
         More steps.
+    across_groups
+        Allow any primitives of the namespace. A step can end with its own --together KEY. Needs feature
+        level 14.
     """
     typed = [one for argument in (first, *more) for one in _steps_of(argument)]
     parsed = [(one, _parse(one, common)) for one in typed]
@@ -101,7 +110,7 @@ async def transact(
         with usage_errors():
             steps = [_step(one, command, command.open_handle(client)) for one, command in parsed]
             try:
-                outcomes = await client.transact(*steps)
+                outcomes = await client.transact(*steps, across_groups=across_groups)
             except NotApplied as error:
                 raise Failure(str(error), CONDITION if error.__cause__ is None else FAILED) from None
     rows = [_row(one.text, outcome) for one, outcome in zip(typed, outcomes, strict=True)]
@@ -136,8 +145,11 @@ def _parse(step: _Typed, common: Naming) -> Parsed:
         if typed is None or not typed.returns_at_once:
             raise UsageError("it waits or runs a program, and a transaction takes effect at one moment")
         (name, *given), named = command.bind(words[2:])
-        if named["common"] != NAMING or named.get("show_position"):
+        own: Naming = named["common"]
+        if replace(own, together=None) != NAMING or named.get("show_position"):
             raise UsageError("global options belong to `quorate transact`, not to a step")
+        if own.together is not None:
+            common = replace(common, together=own.together)
         return typed.parse(name, tuple(given), {**named, "common": common})
     except (UsageError, ValueError, TooLarge) as error:
         raise UsageError(f"the step {step.shown(repr)}: {error}") from None

@@ -59,25 +59,31 @@ def _waiting(client: Client, options: Options, app: Any, queue: str | None) -> l
 def step(together: Any, signature: Any) -> steps.Step[int]:
     """Returns the step of a transaction that sends a task or a chain.
 
-    ``together`` is what ``client.together(key)`` returns. The broker's option ``together`` must put the
-    task's queue under the same key. Raises ValueError otherwise, and TooLarge above 1 MiB."""
+    For a transaction with ``across_groups=True``, pass the client as ``together``. The task can then go to
+    any queue. Otherwise pass ``client.together(key)``, and put the task's queue under that key with the
+    broker's option ``together``. Raises ValueError if the keys differ, and TooLarge above 1 MiB."""
     app = signature.app
     shared, options = _broker(app)
     client, _ = shared.current()
     if app.conf.task_always_eager:
         raise ValueError("task_always_eager would run the task outside the transaction; switch it off")
+    is_client = not hasattr(together, "key")
     if together.namespace != client.namespace:
-        raise ValueError(f"the broker's namespace is {client.namespace!r}; open the key in that namespace")
+        remedy = "connect the client to" if is_client else "open the key in"
+        raise ValueError(f"the broker's namespace is {client.namespace!r}; {remedy} that namespace")
     with withheld() as submissions:
         signature.apply_async()
     if len(submissions) != 1:
         raise ValueError(f"{signature!r} is {len(submissions)} messages; give a step for each task")
     full_name, value, settings = submissions[0]
     key, name = split_name(full_name)
-    if key != together.key:
+    if is_client:
+        name = full_name
+    elif key != together.key:
         wanted = {name.removeprefix(f"{options.prefix}queue/"): together.key}
         raise ValueError(
             f"the task's queue is not co-located under the key {together.key!r}; in all programs, set"
-            f" broker_transport_options = {{'together': {wanted}}}"
+            f" broker_transport_options = {{'together': {wanted}}}, or pass the client here and"
+            " across_groups=True to transact"
         )
     return steps.step(together.work_queue(name, attempts=options.attempts).submit, value, **settings)

@@ -310,11 +310,25 @@ func (r *request) split() []part {
 
 // Transact makes up to 64 calls at one moment, all of them or none. Each step then has its result. All
 // primitives come from the same [Client.Together], or all steps use one primitive without partitions. No step
-// may wait for other clients. Each sees what the earlier ones changed.
+// may wait for other clients. Each sees what the earlier ones changed. For other primitives, use
+// [Client.TransactAcrossGroups].
 //
 // It fails with [ErrNotApplied] if a step fails, or if its condition does not hold.
 func (h *Client) Transact(ctx context.Context, steps ...AnyStep) error {
-	all := newStep(&h.handle, &methodClient_Transact, nil, func(f field, at *int) {
+	return h.transact(ctx, steps)
+}
+
+// TransactAcrossGroups is like [Client.Transact], for any primitives of one namespace. A step on a primitive
+// with partitions names one key. It takes a round trip for each slot, and one more.
+//
+// If the proxy or node is too old, or the cluster is below feature level 14, it fails with
+// [ErrUpgradeNeeded] before any step takes effect.
+func (h *Client) TransactAcrossGroups(ctx context.Context, steps ...AnyStep) error {
+	return h.transact(ctx, steps, Option{"AcrossGroups", true})
+}
+
+func (h *Client) transact(ctx context.Context, steps []AnyStep, options ...Option) error {
+	all := newStep(&h.handle, &methodClient_Transact, options, func(f field, at *int) {
 		if _, response, err := readResult(f.fields()); *at >= len(steps) {
 			f.fail(failure(ErrProtocolError, RetryAmbiguous, "there are more results than steps", nil))
 		} else if err != nil {

@@ -39,6 +39,18 @@ func ExampleLock() {
 	// Output: <nil> true quorate: Released
 }
 
+func ExampleClient_TransactAcrossGroups() {
+	ctx := context.Background()
+	client := must(quorate.Connect(ctx, ""))
+	defer client.Close()
+	grant := must(client.Lock("billing").Acquire(ctx))
+	defer grant.Release()
+	count := client.Counter("invoices").Step().Increment()
+	err := client.TransactAcrossGroups(ctx, grant.Step().Check(), count)
+	fmt.Println(err, must(count.Result()))
+	// Output: <nil> 1
+}
+
 func ExampleClient_Transact() {
 	ctx := context.Background()
 	client := must(quorate.Connect(ctx, ""))

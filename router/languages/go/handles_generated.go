@@ -92,7 +92,7 @@ func (h *Client) DeleteNamespace(ctx context.Context, namespace string) (int64, 
 	return s.run(ctx)
 }
 
-var methodClient_Transact = method{path: "/quorate.v1.ClientService/Transact", takes: true, options: []parameter{{"WithAcrossGroups", 3, "bool"}}, since: map[string]int64{"WithAcrossGroups": 2}}
+var methodClient_Transact = method{path: "/quorate.v1.ClientService/Transact", takes: true, options: []parameter{{"AcrossGroups", 3, "bool"}}, since: map[string]int64{"AcrossGroups": 2}}
 
 // Locks: several locks, acquired all or none.
 //

@@ -9,11 +9,6 @@ func After(it Position) Option {
 	return Option{"After", it}
 }
 
-// WithAcrossGroups is an option of the calls that list it, which say what it does.
-func WithAcrossGroups() Option {
-	return Option{"WithAcrossGroups", true}
-}
-
 // WithAge is an option of the calls that list it, which say what it does.
 func WithAge(it time.Duration) Option {
 	return Option{"WithAge", it}

@@ -146,12 +146,14 @@ def _opener(name: str) -> Callable[[Client, Any], Any]:
 Bound = Callable[..., Awaitable[Any]]
 
 
-async def _transact(session: Session, transact: Bound, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
+async def _transact(
+    session: Session, transact: Bound, steps: list[dict[str, Any]], **options: Any
+) -> list[dict[str, Any]]:
     if len(steps) > CALLS_MAX:
         raise TooLarge(f"a transaction of {len(steps)} steps; at most {CALLS_MAX} are allowed")
     invokers = [single(step["method"]) for step in steps]
     results = await transact(
-        *(_step(session, invoker, steps[at]["request"], at) for at, invoker in enumerate(invokers))
+        *(_step(session, invoker, steps[at]["request"], at) for at, invoker in enumerate(invokers)), **options
     )
     return [
         {"error": described(one)} if isinstance(one, Exception) else {"response": by.response(session, one)}

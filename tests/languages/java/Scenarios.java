@@ -9,6 +9,7 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
@@ -75,6 +76,30 @@ public class Scenarios {
         late.extend(Duration.ofMillis(100));
         assert late.remaining().toMillis() <= 100;
         loss(late).join();
+    }
+
+    /** A transaction across groups keeps its place among the calls on each step's primitive. */
+    static void order() {
+        var chance = new Random(1);
+        var counts = new long[4];
+        var checks = new ArrayList<CompletableFuture<Boolean>>();
+        for (int round = 0; round < 100; round++) {
+            int a = chance.nextInt(4), b = chance.nextInt(4);
+            long first = ++counts[a];
+            if (chance.nextBoolean()) {
+                checks.add(client.counter("c" + a).async().add(1).thenApply(got -> got == first));
+                continue;
+            }
+            long second = ++counts[b];
+            var one = client.counter("c" + a).step().add(1);
+            var two = client.counter("c" + b).step().add(1);
+            checks.add(client.transactAsync(List.of(one, two), Option.acrossGroups(true))
+                .thenApply(got -> got.get(one) == first && got.get(two) == second));
+            // It changes nothing, so the counts hold whether or not it is cancelled in time.
+            var reads = List.of(client.counter("c0").step().get(), client.counter("c" + b).step().get());
+            client.transactAsync(reads, Option.acrossGroups(true), Option.timeout(Duration.ofMillis(1)));
+        }
+        assert checks.stream().allMatch(CompletableFuture::join);
     }
 
     static void attempts() {

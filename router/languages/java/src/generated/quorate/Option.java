@@ -23,6 +23,13 @@ public final class Option {
     }
 
     /**
+     * The argument <code>acrossGroups</code>, which each method that has it describes.
+     */
+    public static Option acrossGroups(boolean acrossGroups) {
+        return new Option("acrossGroups", acrossGroups);
+    }
+
+    /**
      * The argument <code>age</code>, which each method that has it describes.
      */
     public static Option age(Duration age) {

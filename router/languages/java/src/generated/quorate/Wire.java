@@ -86,6 +86,10 @@ final class Wire {
         };
     }
 
+    static void putTransactOptions(Request request) {
+        request.optionSince(2, 3, Codec.BOOL, "acrossGroups");
+    }
+
     static Codec<ReadLevel> ofReadLevel() {
         return Codec.message(
             (out, it) -> out

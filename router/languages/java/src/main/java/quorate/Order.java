@@ -30,7 +30,7 @@ final class Order {
         void begin();
     }
 
-    /** Primitives that lie together share a place, since a transaction concerns several of them. */
+    /** Co-located primitives share a place. Only a transaction across groups has several. */
     private record Key(long thread, String place) {}
 
     /** Its key is that of the calls, or null for those without one, or ALL for all of them. */
@@ -65,21 +65,25 @@ final class Order {
 
     Order(Executor loop) { this.loop = loop; }
 
-    /** Begins the call in its turn. */
+    /** Begins the call in its turn. It joins all its lanes at once, so it waits only for earlier calls. */
     void enter(Entrant call) {
         if (!takesTurns(call)) {
             call.begin();
             return;
         }
-        var key = new Key(call.thread(), call.request().place);
-        lanes.computeIfAbsent(key, any -> new Lane()).held.add(call);
-        advance(key);
+        var keys = keysOf(call);
+        for (var key : keys) lanes.computeIfAbsent(key, any -> new Lane()).held.add(call);
+        advance(keys[0]);
     }
 
     /** The call has its outcome. */
     void leave(Entrant call) {
-        var key = new Key(call.thread(), call.request().place);
-        var lane = takesTurns(call) ? lanes.get(key) : null;
+        if (!takesTurns(call)) return;
+        for (var key : keysOf(call)) leave(call, key);
+    }
+
+    private void leave(Entrant call, Key key) {
+        var lane = lanes.get(key);
         if (lane == null) return;
         if (!lane.held.remove(call)) lane.count(call.request(), -1);
         // Not at once: on a closed client each call ends as it begins, and the stack would overflow.
@@ -89,16 +93,31 @@ final class Order {
 
     /** A release must be sent even if its caller gives up, so it never waits here. */
     private static boolean takesTurns(Entrant call) {
-        return call.request().place != null && !(call instanceof Call own && own.outlives);
+        return !call.request().places.isEmpty() && !(call instanceof Call own && own.outlives);
     }
 
+    private static Key[] keysOf(Entrant call) {
+        var places = call.request().places;
+        var keys = new Key[places.size()];
+        Arrays.setAll(keys, at -> new Key(call.thread(), places.get(at)));
+        return keys;
+    }
+
+    /** A call with several lanes runs alone in each, so its beginning lets no other lane advance. */
     private void advance(Key key) {
         for (Lane lane; (lane = lanes.get(key)) != null && !lane.held.isEmpty(); ) {
             var call = lane.held.iterator().next();
-            if (lane.holdsUp(call.request())) return;
-            lane.held.remove(call);
-            lane.count(call.request(), 1);
-            if (lane.held.isEmpty() && lane.running.isEmpty()) lanes.remove(key);
+            var keys = keysOf(call);
+            for (var one : keys) {
+                var own = lanes.get(one);
+                if (own.held.iterator().next() != call || own.holdsUp(call.request())) return;
+            }
+            for (var one : keys) {
+                var own = lanes.get(one);
+                own.held.remove(call);
+                own.count(call.request(), 1);
+                if (own.held.isEmpty() && own.running.isEmpty()) lanes.remove(one);
+            }
             call.begin();
         }
     }

@@ -81,7 +81,11 @@ public final class Quorate extends Primitives implements AutoCloseable {
      */
     public Results transact(Step<?>... steps) { return transact(List.of(steps)); }
 
-    /** The same, with an {@link Option#timeout}. */
+    /**
+     * The same, with {@link Option#timeout} or {@link Option#acrossGroups}. The latter allows any primitives
+     * of one namespace. If the proxy or node is too old for it, or the cluster is below feature level 14, the
+     * call throws {@link UpgradeNeededException} before any step takes effect.
+     */
     public Results transact(List<? extends Step<?>> steps, Option... options) {
         return transaction(List.copyOf(steps), options).call();
     }
@@ -97,6 +101,8 @@ public final class Quorate extends Primitives implements AutoCloseable {
 
     private Step<Results> transaction(List<Step<?>> steps, Option... options) {
         var all = new Request(target, TRANSACT, Request.Mode.TAKE, options);
+        Wire.putTransactOptions(all);
+        all.places = steps.stream().flatMap(step -> step.request.places.stream()).distinct().toList();
         for (int at = 0; at < steps.size(); at++) {
             var step = steps.get(at);
             var one = step.request;
@@ -113,7 +119,6 @@ public final class Quorate extends Primitives implements AutoCloseable {
                 throw error;
             }
             if (one.session != null) all.session = one.session;
-            if (all.place == null) all.place = one.place;
             for (var sought : one.comparisons) { // A listing may be long.
                 if (!sought.reader().lists()) all.comparisons.add(sought.inStep(at));
             }

@@ -57,8 +57,10 @@ final class Request {
     boolean isHarmless;
     /** Whether a second listing would begin where the first did. */
     boolean isRepeatable = true;
-    /** For {@link Order}: the primitive, and the key of those that lie with it. Null if there is none. */
-    String name, place;
+    /** For {@link Order}: the primitive. Null if there is none. */
+    String name;
+    /** For {@link Order}: for each primitive of the call, the key that co-locates it, or its name. */
+    List<String> places;
     /** The encoded key that the call concerns; null if it has none, or several. */
     ByteBuffer key;
     /** The argument that {@link #compares} may look for. */
@@ -75,7 +77,7 @@ final class Request {
         link = target.link;
         session = target.held == null ? null : target.held.session;
         name = (String) target.named.get("name");
-        place = name == null ? null : (String) target.named.getOrDefault("together", name);
+        places = name == null ? List.of() : List.of((String) target.named.getOrDefault("together", name));
         if (mode == null) target.named.forEach(this.options.left::putIfAbsent);
         else timeout = this.options.take("timeout", Codec.SECONDS);
     }

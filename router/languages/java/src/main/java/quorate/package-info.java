@@ -17,7 +17,7 @@
  * <p><b>Order.</b> The writes that one thread starts on one partition take effect in that order. A read sees
  * the thread's earlier writes to its key, and no later ones. A call that may need several requests, such as
  * {@code putMany}, a transaction or {@code compareAndSet} of a record, overlaps with no other call of its
- * thread on that primitive. A call that waits for other clients delays nothing. There are two exceptions. A
+ * thread on its primitives. A call that waits for other clients delays nothing. There are two exceptions. A
  * write that failed as {@code AMBIGUOUS} may still take effect after later ones. A grant's calls, such as
  * {@code release}, may overtake calls that the client still holds back, so wait for those first.
  *
