@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.types.etcd.machine import EtcdMachine, Op
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE
@@ -79,11 +80,16 @@ def _changes(record: bytes) -> list[AlarmChange]:
         return []  # The leader refuses a malformed record.
 
 
-def audit_change(audit: Audit, caller: Caller, namespace: str, args: list[Any], code: int) -> None:
+def outcome_of(record: bytes, code: int) -> str | None:
+    """The audit outcome of a request whose answer has ``code``; None if nothing changed."""
+    if code == Code.OK and record[TYPE_AT] != ETCD and record[OPERATION_AT] == CatalogOp.PREPARE:
+        return Outcome.UNKNOWN  # Another slot decides, and this node may never hear how.
+    return _OUTCOMES.get(code)
+
+
+def audit_change(audit: Audit, caller: Caller, namespace: str, args: list[Any], outcome: str | None) -> None:
     """Adds a command that raises or disarms an etcd alarm to the audit log. ``args`` is
-    ``[member id, kind of alarm, whether to raise it]``, and ``code`` is the status code of the request's
-    answer."""
-    outcome = _OUTCOMES.get(code)
+    ``[member id, kind of alarm, whether to raise it]``."""
     if outcome is None or [type(item) for item in args] != [int, int, bool]:
         return
     member = f"memberID:{args[0] % (1 << 64)} " if args[0] else ""

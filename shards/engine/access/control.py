@@ -23,7 +23,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, 
 from quorate.primitives.wire.records import ID_AT, ID_END, SESSION_ID_AT, SESSION_ID_END, encode_answer
 from quorate.router.wire.connection import encode_refused
 from quorate.router.wire.watchframes import WatchRequest
-from quorate.shards.engine.access.alarms import audit_change
+from quorate.shards.engine.access.alarms import audit_change, outcome_of
 from quorate.shards.engine.access.audit import Audit, Caller, Outcome
 from quorate.shards.engine.access.decisions import (
     Allow,
@@ -251,7 +251,7 @@ class AccessControl:
         guard, origin, group, record = request.guard, request.origin, request.group, request.record
         self._audit_refusal(guard, decision.refusal)
         if isinstance(decision, AllowAudited):
-            self._audit_answer(origin, guard.caller, decision.changes)
+            self._audit_answer(origin, guard.caller, record, decision.changes)
             return True
         if isinstance(decision, AllowRenewal):
             return self.renews(guard, origin, group, record)
@@ -301,12 +301,14 @@ class AccessControl:
         if refusal is not None:
             self._audit.note(guard.caller, refusal.operation, refusal.name, Outcome.REFUSED, refusal.reason)
 
-    def _audit_answer(self, origin: Origin, caller: Caller, changes: list[tuple[str, list[Any]]]) -> None:
+    def _audit_answer(
+        self, origin: Origin, caller: Caller, record: bytes, changes: list[tuple[str, list[Any]]]
+    ) -> None:
         """Arranges for a request's changes of etcd alarms to be audited when the request is answered."""
 
         def answered(code: int) -> None:
             for namespace, args in changes:
-                audit_change(self._audit, caller, namespace, args, code)
+                audit_change(self._audit, caller, namespace, args, outcome_of(record, code))
 
         earlier = self._outbox.audited.get(origin)
         if earlier is not None:  # The client uses a request id twice.
