@@ -21,6 +21,7 @@ from quorate.shards.replica.interfaces.store import Batch
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 from tests.helpers.devprocess import free_port
+from tests.helpers.slot_order import names_in_slot_order
 from tests.helpers.small_disks import NEEDS_ROOT, a_disk, fill
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -64,6 +65,10 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
         async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
             users = client.map("users")
             await users.put_many({"alice": bytes(4096), "dave": 1})
+            names = names_in_slot_order(await client.shard_map())
+            low, middle, high = (client.map(name, pinned=True) for name in names)
+            for entries in (low, middle, high):
+                await entries.put("old", 1)
             await client.log("events").append("an event")
             await client.log("events").save("reader", 1)
             with trio.fail_after(GUARD_S):
@@ -77,6 +82,13 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
             with trio.fail_after(GUARD_S):
                 assert await users.get("alice") == bytes(4096)
                 assert await users.remove("alice")
+                for partner in (low, high):  # The step that needs space decides, and then it prepares.
+                    steps = (partner.remove, "old"), (middle.put, "new", 1)
+                    with pytest.raises(quorate.DiskFull):
+                        await client.transact(*steps, across_groups=True)
+                removals = [(entries.remove, "old") for entries in (low, middle, high)]
+                assert all(await client.transact(*removals, across_groups=True))
+                assert await middle.size() == 0
                 # A program that starts now creates names that exist, and needs a lock that does not.
                 async with quorate.connect(f"quorate://127.0.0.1:{port}") as other, other.lock("cleaning"):
                     assert await other.map("users").remove("dave")

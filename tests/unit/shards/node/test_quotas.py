@@ -14,6 +14,7 @@ import quorate
 from quorate.shards.node import maintenance
 from quorate.shards.node import quotas as quotas_module
 from tests.helpers.devprocess import free_port
+from tests.helpers.slot_order import names_in_slot_order
 from tests.helpers.waiting import GUARD_S, guard_each_wait
 from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
@@ -193,6 +194,25 @@ async def test_a_full_key_space_of_etcd_has_room_once_a_removal_is_compacted(tmp
             assert await etcd.remove_range()
             await etcd.compact((await etcd.history()).latest)
             await accepted(lambda: etcd.put("new", "is taken"))
+
+
+@pytest.mark.usefixtures("counts_soon")
+async def test_a_quota_applies_to_a_step_whether_its_slot_prepares_or_decides(tmp_path: Path) -> None:
+    async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
+        names = names_in_slot_order(await shop.shard_map(), "shop")
+        low, middle, high = (shop.map(name, pinned=True) for name in names)
+        for entries in (low, middle, high):
+            await entries.put("old", 1)
+        await shop.admin("quota-set", "shop", 10)
+        with pytest.raises(quorate.QuotaExceeded):
+            for number in range(100_000):
+                await middle.put(number, "full")
+        for partner in (low, high):
+            with pytest.raises(quorate.QuotaExceeded):
+                await shop.transact((partner.remove, "old"), (middle.put, "new", 1), across_groups=True)
+        removals = [(entries.remove, "old") for entries in (low, middle, high)]
+        assert all(await shop.transact(*removals, across_groups=True))
+        assert await middle.get("new") is None
 
 
 @pytest.mark.usefixtures("counts_soon")

@@ -128,6 +128,12 @@ OF_NAMES: Final = {
     "NAME": READ,
     "LIST": READ,
 }
+WITH_CALLS: Final = {
+    "TRANSACT": (CatalogOp.TRANSACT, []),
+    "PREPARE": (CatalogOp.PREPARE, [1, 0, 1, 0]),
+    "COMMIT": (CatalogOp.COMMIT, [1, 0, 1, 0]),
+}
+"""They need the rights of their calls. FINISH needs none: it only ends what PREPARE has checked."""
 OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL", "JOIN", "ATTEND", "LET_GO"}
 """They concern the client's own session only, and need no right. Only ATTEND needs that to write."""
 FRAMES: Final = {
@@ -220,7 +226,7 @@ def test_the_tables_name_every_operation() -> None:
         if type_ == Type.SESSION:
             assert (set(commands.split()), queries) == (OF_SESSIONS, "")
         elif type_ == Type.CATALOG:
-            assert {*commands.split(), *queries.split()} == {*OF_NAMES, "TRANSACT"}
+            assert {*commands.split(), *queries.split()} == {*OF_NAMES, *WITH_CALLS, "FINISH"}
         elif NAMES[type_] in COMMANDS:
             assert (COMMANDS[NAMES[type_]], QUERIES[NAMES[type_]]) == (commands, queries)
     assert COMMANDS.keys() == QUERIES.keys() <= set(NAMES.values())
@@ -263,7 +269,10 @@ def test_every_operation_is_served_with_its_right_and_refused_with_a_lower_one(
 @pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize("user", [*WITHOUT, *WITH_RIGHT.values()])
 @pytest.mark.parametrize("group", [GROUP, FAR])
-def test_each_call_of_a_transaction_needs_its_own_right(users: Users, user: str, group: GroupId) -> None:
+@pytest.mark.parametrize("form", WITH_CALLS)
+def test_each_call_of_a_transaction_needs_its_own_right(
+    users: Users, user: str, group: GroupId, form: str
+) -> None:
     right = {name: right for right, name in WITH_RIGHT.items()}.get(user, Right.NONE)
     users.enter(user)
     users.turn_to(group)
@@ -272,7 +281,7 @@ def test_each_call_of_a_transaction_needs_its_own_right(users: Users, user: str,
         kind = PartKind.QUERY if is_query else PartKind.COMMAND
         last = Part(primitive.revision, type_, op, kind, WRONG, b"")
         body = encode_parts([last._replace(kind=PartKind.QUERY), last])
-        asked = users.next(CATALOG_ID, Type.CATALOG, CatalogOp.TRANSACT, [], body, slot=primitive.slot)
+        asked = users.next(CATALOG_ID, Type.CATALOG, *WITH_CALLS[form], body, slot=primitive.slot)
         [answer] = users.ask([encode_command(asked)])
         refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
         assert answer.code == (Code.BAD_REQUEST if needed <= right else refusal), (type_, op)
@@ -280,8 +289,9 @@ def test_each_call_of_a_transaction_needs_its_own_right(users: Users, user: str,
 
 
 @pytest.mark.parametrize("user", [*WITHOUT, *WITH_RIGHT.values()])
+@pytest.mark.parametrize("form", WITH_CALLS)
 def test_a_transaction_on_a_partition_needs_the_right_for_the_name_in_another_slot(
-    users: Users, user: str
+    users: Users, user: str, form: str
 ) -> None:
     right = {name: right for right, name in WITH_RIGHT.items()}.get(user, Right.NONE)
     users.enter(user)
@@ -290,7 +300,7 @@ def test_a_transaction_on_a_partition_needs_the_right_for_the_name_in_another_sl
         body = encode_parts(
             [Part(far.revision, MapMachine.TYPE, 1, kind, WRONG, b"", Partition(far.slot, 3))]
         )
-        asked = users.next(CATALOG_ID, Type.CATALOG, CatalogOp.TRANSACT, [], body, slot=slot)
+        asked = users.next(CATALOG_ID, Type.CATALOG, *WITH_CALLS[form], body, slot=slot)
         [answer] = users.ask([encode_command(asked)])
         refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
         assert answer.code == (Code.BAD_REQUEST if needed <= right else refusal)
@@ -358,7 +368,7 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
     described = OPERATIONS[Type.CATALOG]
     for is_query, known in ((False, described.commands), (True, described.queries)):
         for op, operation in known.items():
-            if op == CatalogOp.TRANSACT:  # It needs the rights of its calls.
+            if operation.name not in OF_NAMES:
                 continue
             code = users.code(Type.CATALOG, CATALOG_ID, op, is_query=is_query, args=arguments[operation.name])
             if rights.get(user, 0) >= OF_NAMES[operation.name]:
