@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.verify.processes.client import RECORDED
+from quorate.bench.verify.processes.client import RUNNABLE
 from quorate.bench.verify.processes.episode import Plan, play
 from quorate.bench.verify.processes.faults import REGISTRY
 from quorate.bench.verify.processes.network import CannotRun, Network, a_network
@@ -39,12 +39,12 @@ def test_histories_are_valid_under_faults_and_work_goes_on_after_healing(
     monkeypatch.setattr("quorate.bench.verify.processes.episode.PROGRESS_SECONDS", GUARD_S)
     assert set(FAULTS) <= set(LOADED)
     kinds = [REGISTRY[name] for name in FAULTS]
-    plan = Plan(1, "short", len(NAMES), kinds, RECORDED, 20.0, LONGEST, pause=PAUSE)
+    plan = Plan(1, "short", len(NAMES), kinds, RUNNABLE, 20.0, LONGEST, pause=PAUSE)
     outcome = play(plan, network, tmp_path)
     assert outcome.problems == []
     assert {one.name for one in outcome.faults} == set(FAULTS)
     found = {name: verdict["verdict"] for name, verdict in outcome.verdicts.items()}
-    assert found == dict.fromkeys(RECORDED, "valid")
+    assert found == dict.fromkeys(RUNNABLE, "valid")
     assert any(sample["writes"] for sample in outcome.samples if sample["at"] > outcome.faults[0].begin)
     assert outcome.progress_seconds is not None, "writes work everywhere after healing"
     run = Run.begin(seed=1, minutes=1.0)

@@ -7,6 +7,7 @@ import pytest
 
 from quorate.bench.verify.world.run import run_seed
 from quorate.bench.verify.world.setting import Setting
+from quorate.bench.verify.world.target import Fault
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import planted
 from tests.mutations.suites import SUITES, run_paused_bank
@@ -37,6 +38,22 @@ def test_nodes_end_the_transactions_of_paused_clients(session_ms):
         assert run_paused_bank(session_ms, seed).workloads[0].counts["transfer"]
 
 
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("how", ["die", "pause"])
+def test_a_lost_client_of_many_tasks_delays_other_calls_by_at_most_five_seconds(how):
+    """A paused client keeps its connections, like one whose host is gone. It dies before the healing."""
+    setting = replace(BANK, replicas=1, clients=2, callers=6, fault_ms=7000, sessions_ms=(10_000,))
+    faults = {1700: how, setting.fault_ms - 1: "die"} if how == "pause" else {1700: how}
+    plan = tuple(
+        Fault(at, "client", 0, {"pick": 0, "how": one, "length_ms": 9000}) for at, one in faults.items()
+    )
+    waits_ms = []
+    for seed in range(3 * TIMES):
+        calls = run_seed(seed, setting, plan=plan).workloads[0].calls
+        waits_ms.append(max(call.ended_ms - call.begun_ms for call in calls if call.ended_ms))
+    assert 2000 < max(waits_ms) <= 5000, waits_ms
+
+
 @pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 @pytest.mark.parametrize(
@@ -47,7 +64,7 @@ def test_nodes_end_the_transactions_of_paused_clients(session_ms):
         ("read-ignores-reservation", "no serial order"),
         ("finish-needs-its-session", "FINISH"),
         ("reserved-entry-expires", "FINISH"),
-        ("cleanup-ignores-reservation", ""),
+        ("cleanup-ignores-reservation", "FINISH"),
         ("timers-return-after-finish", "no receipt"),
         ("timers-stay-parked", "parked timer is left"),
         ("decisions-stay", "every transaction ends"),

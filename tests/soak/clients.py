@@ -27,6 +27,7 @@ from quorate import blocking
 from quorate.bench.harness.launcher import Child
 from quorate.bench.verify.checker.kinds import BY_TYPE
 from quorate.bench.verify.processes.client import CALLERS, RECORDED, Load
+from quorate.bench.verify.workloads.bank import PINNED, BankWorkload
 from quorate.ops.integrations.clients import shared_client
 from tests.helpers.devprocess import environment, kill_and_wait
 from tests.helpers.waiting import GUARD_S
@@ -106,13 +107,18 @@ class Rounds:
 
 
 class Python(Rounds):
-    """The workloads of the fault runs, with new connections and a new namespace in each round."""
+    """The workloads of the fault runs, with new connections and a new namespace in each round.
+
+    Each round has a bank. Until the feature level is raised, its transactions across groups must be refused.
+    """
 
     PAUSE_S: Final = 1.6
 
     def __init__(self, scene: Scene) -> None:
         super().__init__(scene)
         self._counts = []
+        self._transfers = 0
+        """Acknowledged ones between two primitives."""
 
     def successes(self) -> dict[str, int]:
         return {"Python": sum(one.writes + one.reads for one in self._counts)}
@@ -121,7 +127,7 @@ class Python(Rounds):
         folder = self.hosts.folder / f"python-{number}"
         folder.mkdir()
         try:
-            trio.run(self._play, folder, self.share(RECORDED, number))
+            trio.run(self._play, folder, [*self.share(RECORDED, number), BankWorkload.NAME])
         finally:
             for history in [*folder.iterdir()]:
                 self.findings.judge(history)
@@ -144,11 +150,20 @@ class Python(Rounds):
                 nursery.start_soon(load.run)
                 await trio.to_thread.run_sync(self.scene.is_over.wait, ROUND_S)
                 await load.stop()
+        self._transfers += sum(
+            bool(call.amount and call.ended_ms) and len(call.changes.keys() & PINNED) == 1
+            for bank in load.workloads
+            if isinstance(bank, BankWorkload)
+            for call in bank.calls
+        )
         hung = [f"a call never ends: {call}" for call in load.hung]
         self.findings.add(*(f"{folder.name}: {text}" for text in (*load.violations, *hung)))
 
     def discard(self, number: int) -> None:
         self.scene.admin.delete_namespace(f"python-{number}", timeout=GUARD_S)
+
+    def finish(self) -> None:
+        assert self._transfers, "no transaction across groups has succeeded"
 
 
 class Holder(Rounds):

@@ -17,7 +17,7 @@ from quorate.bench.verify.postgres import bound, failover, pooler, server, takeo
 from quorate.bench.verify.postgres.episode import play
 from quorate.bench.verify.postgres.faults import THEMES
 from quorate.bench.verify.postgres.writing import NUMBER_BYTES
-from quorate.bench.verify.processes.client import RECORDED
+from quorate.bench.verify.processes.client import RUNNABLE
 from quorate.bench.verify.processes.runner import conclude, removed_if_aborted, workloads
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.shards.storage.database.journal import JournalError
@@ -105,7 +105,7 @@ def parser() -> Program:
     option(one, "--seconds", "of faults in an episode", type=number, default=30)
     option(one, "--seed", "decides faults and calls, but not their timing", type=int, default=1)
     option(one, "--faults", f"of {', '.join(THEMES)} (all)", metavar="NAME,…", type=listed(THEMES, "fault"))
-    one.add_argument("--workloads", type=workloads, default=RECORDED, metavar="NAME,…", help="(all)")
+    one.add_argument("--workloads", type=workloads, default=RUNNABLE, metavar="NAME,…", help="(all)")
 
     one = command("bound", "compare the journal's size with its bound, also during pg_dump", run_bound)
     option(one, "--minutes", "start no dump later, once each kind had one", type=minutes, default=10)

@@ -19,7 +19,7 @@ from typing import Final
 from quorate.bench.harness.arguments import listed, minutes, show
 from quorate.bench.harness.program import Program
 from quorate.bench.verify.processes import distance, gap, growing
-from quorate.bench.verify.processes.client import RECORDED
+from quorate.bench.verify.processes.client import RUNNABLE
 from quorate.bench.verify.processes.episode import Plan, play
 from quorate.bench.verify.processes.faults import REGISTRY
 from quorate.bench.verify.processes.network import CannotRun, Network, a_network
@@ -69,7 +69,7 @@ def parser() -> Program:
         metavar="NAME,…",
         help=f"of {', '.join(LOADED)} (default: all)",
     )
-    made.add_argument("--workloads", type=workloads, default=RECORDED, metavar="NAME,…", help="default: all")
+    made.add_argument("--workloads", type=workloads, default=RUNNABLE, metavar="NAME,…", help="default: all")
     made.add_argument(
         "--seconds",
         type=seconds,

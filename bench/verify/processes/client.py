@@ -31,7 +31,9 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, connect
 
 RECORDED: Final = [name for name, workload in sorted(WORKLOADS.items()) if workload.IS_RECORDED]
-"""Workloads that run here: those whose histories the checker can judge."""
+"""The workloads whose histories the checker can judge."""
+RUNNABLE: Final = [*RECORDED, "bank"]
+"""The workloads that run here. The bank judges its calls itself, and leaves its history empty."""
 OBJECT_SECONDS: Final = 8.0
 """After this time a workload goes on with a new object, which keeps each history short enough to judge."""
 CALLERS: Final = 3
@@ -112,6 +114,11 @@ class Load:
         self._scope: Final = trio.CancelScope()
         self._finished: Final = trio.Event()
 
+    @property
+    def workloads(self) -> list[Workload]:
+        """The workload of each object so far."""
+        return [workload for series in self._series for workload in series.workloads]
+
     def _recorder(self, path: Path, began_ns: int, workload: str, seed: int) -> LiveRecorder:
         file = path.open("w", encoding="utf-8")
         self._files.append(file)
@@ -164,7 +171,8 @@ class Load:
         with trio.move_on_after(STOP_SECONDS) as scope:
             await self._idle.wait()
         if scope.cancelled_caught:
-            self.hung += [call for series in self._series for call in series.recorder.open_calls()]
+            calls = [call for series in self._series for call in series.recorder.open_calls()]
+            self.hung += calls or ["one that is not recorded"]
         self._scope.cancel()
         await self._finished.wait()
         async with trio.open_nursery() as nursery:

@@ -35,7 +35,7 @@ from quorate.bench.harness.arguments import listed, show
 from quorate.bench.harness.launcher import bench_command
 from quorate.bench.harness.launcher_async import lines, running
 from quorate.bench.harness.program import FAILURES, causes
-from quorate.bench.verify.processes.client import RECORDED
+from quorate.bench.verify.processes.client import RUNNABLE
 from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.nodes import ClusterFailed
 
@@ -46,7 +46,7 @@ _EXIT_SECONDS: Final = 10.0
 
 def workloads(text: str) -> list[str]:
     """Parses ``--workloads``. ``map`` also stands for ``register``, which uses the entries of maps."""
-    found = listed([*RECORDED, "map"], "workload")(text)
+    found = listed([*RUNNABLE, "map"], "workload")(text)
     return list(dict.fromkeys("register" if name == "map" else name for name in found))
 
 

@@ -34,6 +34,7 @@ WAIT_MS: Final = 300
 """For a lock."""
 WORK_MS: Final = (0, 0, 20, 200)
 """Between a grant and its transfer."""
+_UNCONDITIONAL: Final = ("get", "get_many", "add", "increment", "put")
 
 
 class Branch:
@@ -44,7 +45,10 @@ class Branch:
         self.spread: Final[Any] = client.map(f"spread of {name}", partitions=3)
         self.pinned: Final[Any] = client.map(f"pinned of {name}", pinned=True)
         self.till: Final = client.counter(f"till of {name}")
-        self.locks: Final = {"lock": client.lock(f"lock of {name}"), "key lock": self.spread.lock(SPREAD[0])}
+        self.locks: Final[dict[str, Any]] = {
+            "lock": client.lock(f"lock of {name}"),
+            "key lock": self.spread.lock(SPREAD[0]),
+        }
 
     def map_of(self, account: str) -> Any:
         """The map for the receipts of an account."""
@@ -141,10 +145,7 @@ class BankWorkload(Workload):
         elif draw < 10:
             await self._hold(branch, runtime)
         elif draw < 13:
-            size = random.choice((2, 2, len(self._joint)))
-            steps = {one: branch.get(one) for one in random.sample(self._joint, size)}
-            call = Booking("audit", runtime.now_ms())
-            await self._book(runtime, call, partial(self._transact, branch, call, steps))
+            await self._audit(branch, runtime)
         elif draw < 17:  # Only the second of two reads can find that the first saw half a transfer.
             for one in random.sample(ACCOUNTS, 3):
                 await self._plain(branch, runtime, one, writes=False)
@@ -152,6 +153,21 @@ class BankWorkload(Workload):
             await self._plain(branch, runtime, account, writes=True)
         else:  # It waits for all reservations of the map.
             await attempt(runtime, random.choice(LIMITS_MS), branch.map_of(account).size)
+
+    async def _audit(self, branch: Branch, runtime: Runtime) -> None:
+        random = runtime.random
+        accounts = random.sample(self._joint, random.choice((2, 2, len(self._joint))))
+        in_bulk = [one for one in accounts if one in SPREAD and random.randrange(2)]
+        steps = {one: branch.get(one) for one in accounts if one not in in_bulk}
+        if in_bulk:
+            steps["bulk"] = step(branch.spread.get_many, in_bulk)
+        call = Booking("audit", runtime.now_ms())
+
+        async def send() -> None:
+            results = await self._transact(branch, call, steps)
+            call.values |= {one: results["bulk"].get(one, 0) for one in in_bulk}
+
+        await self._book(runtime, call, send)
 
     async def _plain(self, branch: Branch, runtime: Runtime, account: str, *, writes: bool) -> int | None:
         call = Booking("write" if writes else "read", runtime.now_ms(), {account: 0} if writes else {})
@@ -186,13 +202,13 @@ class BankWorkload(Workload):
         steps = {account: branch.add(account, money) for account, money in changes.items()}
         steps["receipt"] = step(receipts.put, amount, changes)
         swapped = {}
-        if not random.randrange(3):
+        if random.randrange(2):
             draft = self._draft(branch, runtime, source, amount)
             if await attempt(runtime, None, partial(_alone, draft)) is None:
                 return  # It could still arrive, and replace the receipt.
             if random.randrange(2):
                 steps["receipt"] = step(receipts.compare_and_set, amount, DRAFT, changes)
-        if not random.randrange(3):
+        if random.randrange(2):
             steps[DRAFT] = self._draft(branch, runtime, target, -amount)
         if not random.randrange(4) and (old := await self._plain(branch, runtime, source, writes=False)):
             swapped[source] = old - amount * VERSIONS + 1
@@ -230,7 +246,7 @@ class BankWorkload(Workload):
         except NotApplied as error:
             if isinstance(error.__cause__, QuorateError):
                 raise_if_final(error.__cause__, call)
-            elif list(steps.values())[error.index].method.__name__ in ("get", "add", "increment", "put"):
+            elif list(steps.values())[error.index].method.__name__ in _UNCONDITIONAL:
                 raise HistoryViolation(f"a step without a condition failed: {error}; {call}") from error
             raise
         results = dict(zip(steps, found, strict=True))

@@ -1,0 +1,45 @@
+"""A process of the bank's callers, which share one client: ``teller.py URL NUMBER JOURNAL``.
+
+It appends each call to its journal before it sends it, so a kill loses none. It also runs with the packages
+of release 1.0, and ends when its input does.
+"""
+
+import inspect
+import json
+import sys
+from dataclasses import asdict
+from random import Random
+
+import trio
+
+import quorate
+from quorate.bench.verify.streams.trio_runtime import TrioRuntime
+from quorate.bench.verify.workloads.bank import BankWorkload
+
+CALLERS = 3
+SESSION_S = 2.0
+"""Shorter than the life of an abandoned reservation, so that FINISH meets ended sessions."""
+PAUSE_S = 0.2
+
+
+async def main(url, number, journal):
+    is_new = "across_groups" in inspect.signature(quorate.Client.transact).parameters
+    bank = BankWorkload(first=number * 1_000_000, across_groups=is_new)
+    bank.noted = lambda at, call: journal.write(f"{json.dumps([at, asdict(call)])}\n")
+    is_over = False
+
+    async def call(runtime):
+        while not is_over:
+            await bank.call(client, runtime)
+            await trio.sleep(runtime.random.uniform(0, PAUSE_S))
+
+    async with quorate.connect(url, session_timeout=SESSION_S) as client, trio.open_nursery() as nursery:
+        for caller in range(CALLERS):
+            nursery.start_soon(call, TrioRuntime(Random(f"{number} {caller}")))
+        await trio.lowlevel.wait_readable(sys.stdin)
+        is_over = True
+
+
+if __name__ == "__main__":
+    with open(sys.argv[3], "w", buffering=1) as file:
+        trio.run(main, sys.argv[1], int(sys.argv[2]), file)
