@@ -12,10 +12,9 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.wire.attempt_records import NodeOp, node_record, session_of_attempt
+from quorate.primitives.wire.attempt_records import NodeOp, node_record
 from quorate.primitives.wire.ids import SlotId
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.replica.group.conflicts import SEND_AGAIN
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 
@@ -39,7 +38,6 @@ class AttemptEndings:
 
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._cluster: Final = context.cluster
-        self._outbox: Final = context.outbox
         self._send_request: Final = send_request
         self._waiting: Final[dict[int, Callable[[int], None]]] = {}
         """By request: what to do with the code of its answer."""
@@ -53,17 +51,12 @@ class AttemptEndings:
         for slot in due:
             for attempt, reservation in across.overdue(slot):
                 args = [reservation.decider, attempt, *reservation.ticket]
-                self._send(NodeOp.RESOLVE, args, then=partial(self._resolved, driver, slot, attempt))
+                self._send(NodeOp.RESOLVE, args, then=partial(self._resolved, slot, attempt))
             self._sweep(slot, dict(islice(across.decisions.get(slot, {}).items(), DECISIONS_A_TICK_MAX)))
 
-    def _resolved(self, driver: GroupDriver, slot: int, attempt: bytes, code: int) -> None:
-        if code not in (Code.OK, Code.CONDITION):
-            return
-        # If the client is dead, each of its waiting PREPAREs would block the others for another deadline.
-        session = session_of_attempt(attempt)
-        for request in driver.applying.conflicts.drop(lambda one: one.session == session):
-            self._outbox.answer(request.origin, SEND_AGAIN)
-        self._send(NodeOp.FINISH_ALL, [slot, code == Code.OK], attempt)
+    def _resolved(self, slot: int, attempt: bytes, code: int) -> None:
+        if code in (Code.OK, Code.CONDITION):
+            self._send(NodeOp.FINISH_ALL, [slot, code == Code.OK], attempt)
 
     def _sweep(self, slot: int, decided: dict[bytes, list[int]]) -> None:
         by_slot: dict[int, list[bytes]] = {}

@@ -7,6 +7,8 @@ reservation, and clients of all releases then send it again. Waiting here saves 
 - Other requests go before a PREPARE, since they reserve nothing.
 - A PREPARE does not overtake a request that waits for the same data. Otherwise ``size`` of a busy map would
   wait for ever. That rule rests while a reservation is overdue, so that the delay does not spread.
+- A PREPARE that has waited for long must be sent again when its turn comes. Its client may have frozen, and
+  each such PREPARE would block the others for another deadline.
 """
 
 from __future__ import annotations
@@ -36,7 +38,8 @@ _REQUEST_BYTES: Final = 2048
 """What a waiting request counts besides its own bytes."""
 RESERVATIONS_A_SESSION_MAX: Final = 64
 """In one slot. Further ones wait."""
-SEND_AGAIN: Final = encode_answer(Code.OUT_OF_ORDER, 0)
+STALE_US: Final = 1_000_000
+_SEND_AGAIN: Final = encode_answer(Code.OUT_OF_ORDER, 0)
 _TOO_MANY: Final = encode_answer(Code.OVERLOADED, 0, b"too many calls wait for reserved data")
 _ANYONE: Final = b"?"
 
@@ -44,7 +47,7 @@ _ANYONE: Final = b"?"
 class Request:
     """A request with the data that it touches."""
 
-    __slots__ = ("asked", "data", "is_prepare", "origin", "scope", "sequence", "session", "slot")
+    __slots__ = ("asked", "data", "is_prepare", "origin", "scope", "sequence", "session", "since_us", "slot")
 
     def __init__(
         self, applier: Applier, origin: Origin, data: bytes, asked: Command | CommandBatch | Query | Delete
@@ -53,6 +56,7 @@ class Request:
         self.data: Final = data
         self.asked: Final = asked
         self.slot: Final[int] = asked.slot
+        self.since_us = 0
         self.session, self.sequence, self.is_prepare = b"", 0, False
         self.scope: Scope = (
             whole((asked.slot, asked.primitive, asked.partition))
@@ -104,6 +108,9 @@ class _Line:
             self.wanted.add(request.scope, _ANYONE)
         self.keep(request)
         return False
+
+    def unexpect(self, session: bytes, sequence: int) -> None:
+        self.expected.remove(self.proposed.pop((session, sequence), []))
 
     def keep(self, request: Request) -> None:
         self.waiting.append(request)
@@ -160,6 +167,7 @@ class Conflicts:
             self._replace(line, request, outbox)
         passes = line.lets_pass(applier, request)
         if not passes:
+            request.since_us = outbox.counts.round_us
             self._bytes += _REQUEST_BYTES + len(request.data)
             while self._bytes > WAITING_BYTES_MAX and line.waiting:  # The oldest most likely has no caller.
                 oldest = line.waiting.pop(0)
@@ -179,7 +187,7 @@ class Conflicts:
         for old in self._drop(
             request.slot, line, lambda one: one.session == session and one.sequence >= first
         ):
-            outbox.answer(old.origin, SEND_AGAIN)
+            outbox.answer(old.origin, _SEND_AGAIN)
 
     def _drop(self, slot: int, line: _Line, is_dropped: Callable[[Request], bool]) -> list[Request]:
         dropped: list[Request] = []
@@ -204,8 +212,7 @@ class Conflicts:
         for record in records or ():
             if isinstance(record, Command):
                 if _is_prepare(record) and record.slot in self.lines:
-                    line = self.lines[record.slot]
-                    line.expected.remove(line.proposed.pop((record.session_id, record.sequence), []))
+                    self.lines[record.slot].unexpect(record.session_id, record.sequence)
                     self._changed(record.slot)
             elif isinstance(record, Internal) and record.args and type(record.args[0]) is int:
                 self._changed(record.args[0])
@@ -222,7 +229,7 @@ class Conflicts:
         elif line is not None and not line.proposed:
             del self.lines[slot]
 
-    def release(self, applier: Applier) -> list[Request]:
+    def release(self, applier: Applier, outbox: Outbox) -> list[Request]:
         """Removes and returns the requests that may go on, in their order."""
         released: list[Request] = []
         due, self.due = self.due, {}
@@ -235,8 +242,12 @@ class Conflicts:
                     if request.is_prepare and not takes_prepares:
                         line.keep(request)
                     elif line.lets_pass(applier, request):
-                        released.append(request)
                         self._bytes -= _REQUEST_BYTES + len(request.data)
+                        if request.is_prepare and outbox.counts.round_us - request.since_us > STALE_US:
+                            line.unexpect(request.session, request.sequence)
+                            outbox.answer(request.origin, _SEND_AGAIN)
+                        else:
+                            released.append(request)
             if not line.waiting and not line.proposed:
                 del self.lines[slot]
         return released

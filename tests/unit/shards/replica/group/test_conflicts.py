@@ -9,7 +9,7 @@ from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Type, decode_command
 from quorate.primitives.wire.transaction_records import encode_parts
-from quorate.shards.replica.group.conflicts import RESERVATIONS_A_SESSION_MAX, Conflicts, Request
+from quorate.shards.replica.group.conflicts import RESERVATIONS_A_SESSION_MAX, STALE_US, Conflicts, Request
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.outbox import Outbox
 from tests.helpers.local_group import EPOCH
@@ -39,7 +39,7 @@ class Leader(Stage):
 
     def released(self):
         self.conflicts.applied(None)
-        requests = self.conflicts.release(self.group.applier)
+        requests = self.conflicts.release(self.group.applier, self.outbox)
         assert all(self.group.one(one.data).code == Code.OK for one in requests)
         return [one.origin.request for one in requests]
 
@@ -62,6 +62,15 @@ def test_a_call_on_the_whole_partition_holds_back_reservations_until_one_is_over
     assert not leader.admits(leader.put(OTHER), prepares=True)
     assert leader.released() == []
     leader.group.wait(DEADLINE_MS)
+    assert leader.released() == [1]
+
+
+def test_a_prepare_that_has_waited_for_long_reserves_nothing_unless_it_is_sent_again():
+    leader = Leader()
+    assert not leader.admits(leader.put(K), prepares=True)
+    leader.outbox.counts.round_us += STALE_US + 1
+    assert not leader.admits(leader.put(K), prepares=True)
+    leader.finish()
     assert leader.released() == [1]
 
 
