@@ -165,27 +165,37 @@ async def test_a_transaction_that_is_cancelled_at_any_point_is_whole_and_gives_b
         assert await counters[0].get() == await counters[1].get()
 
 
-@pytest.mark.slow
-async def test_the_reservation_of_a_silent_client_delays_only_its_key_until_the_nodes_end_it(client, node):
-    entries = client.map("entries", pinned=True)
-    await entries.put("k", 1)
+async def abandon_a_put(client, entries):
+    """Reserves the key "k", as a client would that then falls silent."""
     slot, created = entries._ref.primitive
     put = Part(created, entries._ref.type, 1, PartKind.COMMAND, [encode_key("k")], encode_value(2))
-    async with quorate.connect(node.url) as silent:
-        call = Call(
-            CallKind.COMMAND, Type.CATALOG, CatalogOp.PREPARE, pack([1, 1, 1, 0]), encode_parts([put])
-        )
-        call.slot = slot
-        await silent.driver.outcome(silent._core._dispatcher.start(silent.driver.begin(), call))
-        order = []
+    call = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.PREPARE, pack([1, 1, 1, 0]), encode_parts([put]))
+    call.slot = slot
+    await client.driver.outcome(client._core._dispatcher.start(client.driver.begin(), call))
 
-        async def read():
-            order.append(await entries.get("k"))
 
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(read)
-            await entries.put("other", 0)
-            assert await entries.get("k", read=quorate.SEQUENTIAL) == 1
-            order.append("others")
-            assert await entries.increment("k", 0) == 1
-        assert order == ["others", 1]
+@pytest.mark.slow
+async def test_an_abandoned_reservation_delays_only_its_key_until_the_nodes_end_it(client):
+    entries, order = client.map("entries", pinned=True), []
+    await entries.put("k", 1)
+    await abandon_a_put(client, entries)
+
+    async def read():
+        order.append(await entries.get("k"))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(read)
+        await entries.put("other", 0)
+        assert await entries.get("k", read=quorate.SEQUENTIAL) == 1
+        order.append("others")
+        assert await entries.increment("k", 0) == 1
+    assert order == ["others", 1]
+
+
+@pytest.mark.slow
+async def test_a_renewal_goes_before_the_expiry_that_has_waited_for_the_same_reservation(client):
+    entries = client.map("entries", pinned=True)
+    while await entries.get("k", read=quorate.SEQUENTIAL) is None:  # On a slow host it may expire too soon.
+        await entries.put("k", 1, ttl=2)  # Less than the reservation's deadline.
+        await abandon_a_put(client, entries)
+    assert await entries.set_ttl("k", GUARD_S)

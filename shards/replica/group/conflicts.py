@@ -4,7 +4,8 @@ Safety does not depend on the waiting commands: a replica answers OUT_OF_ORDER t
 reservation, and clients of all releases then send it again. Waiting here saves those retries, and is fair:
 
 - A session's commands in a slot keep their order.
-- Other requests go before a PREPARE, since they reserve nothing.
+- Other requests go first, since they reserve nothing and may renew what is about to expire. The timers that
+  have waited follow, and then the PREPAREs.
 - A PREPARE does not overtake a request that waits for the same data. Otherwise ``size`` of a busy map would
   wait for ever. That rule rests while a reservation is overdue, so that the delay does not spread.
 - A PREPARE that has waited for long must be sent again when its turn comes. Its client may have frozen, and
@@ -20,6 +21,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.across.reservations import Owners, Scope, whole
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.wire.attempt_records import NodeOp, split_attempts
 from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
@@ -77,6 +79,18 @@ class Request:
 
 def _is_prepare(command: Command | CommandBatch) -> bool:
     return command.type == Type.CATALOG and command.op == CatalogOp.PREPARE
+
+
+def unparks_timers(applier: Applier, record: Record) -> bool:
+    """Whether a record will end a reservation for which timers may wait."""
+    if not isinstance(record, Internal) or record.type != Type.CATALOG or record.op > NodeOp.FINISH_ALL:
+        return False
+    attempts: list[bytes] = [record.args[1]] if record.op == NodeOp.FINISH else split_attempts(record.body)
+    for attempt in attempts:
+        reservation = applier.across.reservations.get(record.args[0], attempt)
+        if reservation is not None and reservation.may_have_parked:
+            return True
+    return False
 
 
 class _Line:
@@ -229,27 +243,28 @@ class Conflicts:
         elif line is not None and not line.proposed:
             del self.lines[slot]
 
-    def release(self, applier: Applier, outbox: Outbox) -> list[Request]:
-        """Removes and returns the requests that may go on, in their order."""
+    def release(self, applier: Applier, outbox: Outbox, *, with_prepares: bool) -> list[Request]:
+        """Removes and returns the requests that may go on, in their order. Call it without PREPAREs first,
+        and then with them."""
         released: list[Request] = []
-        due, self.due = self.due, {}
-        for slot in due:
+        for slot in self.due:
             line = self.lines.get(slot)
             if line is None:
                 continue
-            for takes_prepares in (False, True):
-                for request in line.restart():
-                    if request.is_prepare and not takes_prepares:
-                        line.keep(request)
-                    elif line.lets_pass(applier, request):
-                        self._bytes -= _REQUEST_BYTES + len(request.data)
-                        if request.is_prepare and outbox.counts.round_us - request.since_us > STALE_US:
-                            line.unexpect(request.session, request.sequence)
-                            outbox.answer(request.origin, _SEND_AGAIN)
-                        else:
-                            released.append(request)
+            for request in line.restart():
+                if request.is_prepare and not with_prepares:
+                    line.keep(request)
+                elif line.lets_pass(applier, request):
+                    self._bytes -= _REQUEST_BYTES + len(request.data)
+                    if request.is_prepare and outbox.counts.round_us - request.since_us > STALE_US:
+                        line.unexpect(request.session, request.sequence)
+                        outbox.answer(request.origin, _SEND_AGAIN)
+                    else:
+                        released.append(request)
             if not line.waiting and not line.proposed:
                 del self.lines[slot]
+        if with_prepares:
+            self.due.clear()
         return released
 
     def clear(self) -> list[Request]:

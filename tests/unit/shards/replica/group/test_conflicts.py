@@ -39,7 +39,8 @@ class Leader(Stage):
 
     def released(self):
         self.conflicts.applied(None)
-        requests = self.conflicts.release(self.group.applier, self.outbox)
+        requests = self.conflicts.release(self.group.applier, self.outbox, with_prepares=False)
+        requests += self.conflicts.release(self.group.applier, self.outbox, with_prepares=True)
         assert all(self.group.one(one.data).code == Code.OK for one in requests)
         return [one.origin.request for one in requests]
 
