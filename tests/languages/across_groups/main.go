@@ -1,4 +1,4 @@
-// Completes a task under a lock, together with its results, for tests/languages/test_across_groups.py.
+// Completes a task under a lock, together with its results, for tests/languages/test_transactions_across.py.
 package main
 
 import (
