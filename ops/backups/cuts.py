@@ -42,7 +42,7 @@ PAUSE_MS: Final = 2000
 PAUSE_MS_A_GROUP: Final = 10
 """The first try's pause expires after ``PAUSE_MS``, and this much for each group."""
 KEEP_S: Final = 5.0
-"""The interval at which the nodes are told that their cursors are still needed."""
+"""How often a backup tells the nodes that it still needs their cursors."""
 _AT_ONCE: Final = 50
 _CLOSE_S: Final = 1.0
 _ANSWER_S: Final = 10.0
