@@ -16,6 +16,7 @@ import pytest
 
 from quorate.testing import Node
 from tests.helpers.devprocess import ROOT, environment, loaded_command, program
+from tests.helpers.progress import as_if_quick
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -24,8 +25,6 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 PACKAGES = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
 BLOCK = re.compile(r"<!-- runnable -->\n```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 MARK = "@@ the command ended @@"
-PROGRESS = re.compile(r"^\d+( of \d+)? (seeds|steps|slots moved|replicas moved)(, .*)?\n", re.MULTILINE)
-"""A command that takes long, as on a busy computer, prints such a line every ten seconds."""
 
 
 class Example(NamedTuple):
@@ -91,7 +90,7 @@ def commands(text: str) -> list[tuple[str, str]]:
 def matches(shown: str, seen: str) -> bool:
     """Whether ``seen`` is what ``shown`` shows; ``...`` is any text of a line."""
     pattern = "[^\n]*".join(re.escape(part) for part in shown.split("..."))
-    return any(re.fullmatch(pattern, text) for text in (seen, PROGRESS.sub("", seen)))
+    return any(re.fullmatch(pattern, text) for text in (seen, as_if_quick(seen)))
 
 
 @pytest.mark.parametrize("example", [pytest.param(one, id=one.where) for one in EXAMPLES])

@@ -25,8 +25,6 @@ STEP = re.compile(
 )
 PAGES = [ROOT / "docs" / "run" / f"{name}.md" for name in ("cluster", "change", "upgrade", "backup")]
 """Each continues with the cluster that the previous one leaves."""
-PROGRESS = re.compile(r"^\d+ of \d+ leaderships moved\n", re.MULTILINE)
-"""``rebalance`` prints this on a busy host, besides the lines that ``matches`` ignores."""
 
 LIMIT_S = 300
 """A page's commands end by then, though a client waits for ever for a cluster that has died."""
@@ -88,7 +86,7 @@ def follow(page: Path, run: Callable[[str], str], lose: Callable[[str], None]) -
             lose(step["lost"])
             continue
         for command, shown in commands(step["block"]):
-            seen = PROGRESS.sub("", run(command.rstrip("\n")))
+            seen = run(command.rstrip("\n"))
             assert matches(shown, seen), f"{command}shows\n{shown}but printed\n{seen}"
             count += 1
     return count

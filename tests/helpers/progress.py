@@ -7,9 +7,11 @@ import re
 
 _LINE = re.compile(
     r"^(quorate: )?\d+( of \d+)? "
-    r"(calls checked|rows verified|groups saved|primitives deleted|\w+ moved)(, .*)?\n",
+    r"(seeds|steps|calls checked|rows verified|groups saved|primitives \w+ed|replicas changed|\w+ moved)"
+    r"(, .*)?\n",
     re.MULTILINE,
 )
+_CAUSE = re.compile(r"^quorate: waiting: .*\n", re.MULTILINE)
 
 
 def silence_progress() -> None:
@@ -23,3 +25,8 @@ def silence_progress() -> None:
 def without_progress(stderr: str) -> str:
     """The standard error of a command that ran in another process, without its progress lines."""
     return _LINE.sub("", stderr)
+
+
+def as_if_quick(output: str) -> str:
+    """The output of a slow command without its progress lines, and without the causes of its wait."""
+    return _CAUSE.sub("", without_progress(output))

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.helpers import ports
-from tests.helpers.progress import without_progress
+from tests.helpers.progress import as_if_quick, without_progress
 from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_for_count
 
 
@@ -44,3 +44,8 @@ def test_a_port_stays_reserved_while_its_server_is_down(monkeypatch):
 def test_only_progress_lines_are_dropped():
     error = "quorate: no answer within 2 s\n"
     assert without_progress(f"1 of 4 groups saved\n{error}quorate: 7 rows verified\n") == error
+
+
+def test_a_slow_command_reads_like_a_quick_one():
+    slow = "0 of 4096 slots moved\nquorate: waiting: group 6 has no leader\n3 of 4 leaderships moved\ndone\n"
+    assert as_if_quick(slow) == "done\n"
