@@ -13,6 +13,7 @@ The other modules:
 - ``calls.py``, ``dispatcher.py``: calls, and their way from start to outcome
 - ``names.py``, ``catalog.py``: resolving names; deleting and listing primitives
 - ``groups.py``, ``slot_commands.py``, ``pipelines.py``: the calls of one group, and the commands of one slot
+- ``attempts.py``: transactions across groups
 - ``keepalives.py``, ``pins.py``: renewing leases, and for how long
 - ``reads.py``: follower reads
 - ``streams.py``, ``held_answers.py``: a watch's buffers, and answers that wait for events

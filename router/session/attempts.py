@@ -23,6 +23,36 @@ from quorate.router.session.dispatcher import Dispatcher
 
 _TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
 _DONE: Final = Answer(Code.OK, Revision(0), b"")
+CROWDED_MS: Final = 1000
+"""How long a slot counts as crowded, and the longest pause for it."""
+
+
+class CrowdedSlots:
+    """The slots in which a caller has just given up waiting. New attempts there begin after a random pause.
+
+    If callers have equal timeouts, the first in a long line is always about to give up, so none would commit.
+    The pauses mix their order."""
+
+    __slots__ = ("_waits",)
+
+    def __init__(self) -> None:
+        self._waits: Final[dict[int, tuple[int, int]]] = {}
+        """By slot: when the longest recent such wait began and ended."""
+
+    def _waited_ms(self, now_ms: int, slot: int) -> int:
+        since_ms, until_ms = self._waits.get(slot, (0, 0))
+        return until_ms - since_ms if now_ms < until_ms + CROWDED_MS else 0
+
+    def note(self, slot: int, since_ms: int, now_ms: int) -> None:
+        """A shorter wait changes nothing. Otherwise the timeouts that the pauses cause could prolong them."""
+        if now_ms - since_ms >= self._waited_ms(now_ms, slot):
+            self._waits[slot] = since_ms, now_ms
+
+    def pause_ms(self, now_ms: int, shares: list[Share]) -> int:
+        """Returns the longest pause for an attempt with these shares."""
+        if not self._waits:
+            return 0
+        return min(max([self._waited_ms(now_ms, share.slot) for share in shares]), CROWDED_MS)
 
 
 class Attempt:
@@ -36,6 +66,7 @@ class Attempt:
         "_finishing",
         "_is_committed",
         "_is_over",
+        "_sent_ms",
         "_shares",
         "_ticket",
         "_withdraw",
@@ -57,6 +88,8 @@ class Attempt:
         self._ticket: list[int] = []
         """The attempt's number, and the deciding slot's epoch and revision."""
         self._commands: Final[list[Call]] = []
+        self._sent_ms = 0
+        """When the last of these was started."""
         self._finishing: Final[dict[Call, int]] = {}
         """The FINISHes under way, each with the index of its share."""
         self._withdrawals = 0
@@ -89,6 +122,7 @@ class Attempt:
         if decides:
             self.call.sends = 1  # From now on, a client that closes cannot tell the outcome.
         self._commands.append(call)
+        self._sent_ms = now_ms
         self._dispatcher.start(now_ms, call)
 
     def _finish(self, now_ms: int, at: int) -> None:
@@ -197,9 +231,10 @@ class Attempt:
                 self._tell_ending()
         return ending
 
-    def cancel(self, now_ms: int) -> Call:
+    def cancel(self, now_ms: int, crowded: CrowdedSlots) -> Call:
         """Like :meth:`withdraw`, and also gives the attempt up unless it is committed."""
         if len(self.answers) < len(self._commands):
+            crowded.note(self._commands[-1].slot, self._sent_ms, now_ms)
             self._call_off(now_ms, self._commands[-1])
         return self.withdraw()
 

@@ -26,7 +26,7 @@ from quorate.primitives.wire.attempt_records import Share
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, Answer, Read, SessionOp, Type
-from quorate.router.session.attempts import Attempt
+from quorate.router.session.attempts import Attempt, CrowdedSlots
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, ReplicaRead, SessionContext, error_of
 from quorate.router.session.catalog import CatalogRequests
 from quorate.router.session.cluster import ClusterUpdates
@@ -140,6 +140,7 @@ class SessionCore:
         self.delivered: Callable[[int], int] | None = None
         """Set by the driver: how many bytes of a connection its node has acknowledged; 0 if unknown."""
         self._attempts = 0
+        self._crowded: Final = CrowdedSlots()
         self._closing = False
         self._last_map: Call | None = None
         """The last request for the shard map, when the client closes."""
@@ -208,6 +209,12 @@ class SessionCore:
         call.create, call.token = create, token
         return self._dispatcher.start(now_ms, call)
 
+    def pause_before(self, now_ms: int, shares: list[Share], pause_s: float) -> float:
+        """Returns the seconds to wait before an attempt: a random part of ``pause_s``, or of a longer time if
+        one of its slots is crowded."""
+        longest_s = max(pause_s, self._crowded.pause_ms(now_ms, shares) / 1000)
+        return self._context.random.uniform(0, longest_s) if longest_s else 0.0
+
     def attempt(self, now_ms: int, shares: list[Share]) -> Attempt:
         """Starts an attempt at a transaction across groups. Raises like :meth:`command`."""
         if self.shard_map is None:
@@ -234,7 +241,7 @@ class SessionCore:
         call.done = True
         self._dispatcher.forget(call)
         if isinstance(call.attempt, Attempt):
-            return call.attempt.cancel(now_ms)
+            return call.attempt.cancel(now_ms, self._crowded)
         if call.kind == CallKind.STATUS:
             self.node_requests.cancel(call)
             return None
