@@ -17,6 +17,7 @@ from uuid import UUID
 
 import pytest
 from amqp.exceptions import ChannelError, NotFound, PreconditionFailed
+from celery import Celery
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.exceptions import OperationalError
 
@@ -25,6 +26,7 @@ import quorate.blocking
 import quorate.celery
 import quorate.testing
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
+from quorate.ops.integrations.celery.broker.publishing import withheld
 from quorate.ops.integrations.celery.broker.shared_queues import SharedDelivery
 from quorate.ops.integrations.celery.broker.topology import matches
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
@@ -184,6 +186,17 @@ def test_expired_messages_are_removed_without_a_consumer(connect: Connect, jobs:
     send(connect(), "gone by its queue", queue=Queue("jobs", message_ttl=0.01), expiration=3600)
     wait_until(lambda: jobs.size() == 1)
     assert rest(connection) == ["stays"]
+
+
+@pytest.mark.parametrize("protocol", [1, 2])
+def test_only_a_worker_removes_a_task_that_has_expired(connect: Connect, protocol: int) -> None:
+    connection = connect()
+    with Celery(set_as_current=False, task_protocol=protocol) as app, withheld() as submissions:
+        app.send_task("late", expires=0.001, queue=JOBS, connection=connection)
+        app.send_task("plain", expiration=1, queue=JOBS, connection=connection)
+        send(connection, {"task": "of another tool", "expires": "today"}, expiration=2)
+        send(connection, b"{", content_type="application/json", expiration=3)
+    assert [options["ttl"] for _, _, options in submissions] == [None, 1, 2, 3]
 
 
 def test_a_distant_eta_waits_in_the_cluster_until_it_is_due_or_purged(connect: Connect, jobs: Any) -> None:

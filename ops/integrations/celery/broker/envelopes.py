@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -16,9 +17,6 @@ from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 
 PRIORITY_MAX: Final = 255
-REVOKE_SECONDS: Final = 60.0
-"""An expired Celery task stays this much longer. A worker that gets it marks its result as revoked, which
-ends the caller's wait."""
 
 _PROPERTIES: Final = (
     "app_id",
@@ -99,10 +97,9 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
     ttl = None
     if "expiration" in properties:
         ttl = max(0.0, _whole_number(properties, "expiration") / 1000)
-        if "task" in headers and headers.get("expires"):
-            ttl = max(ttl, _seconds_until(headers["expires"]) or 0.0)  # The worker judges by the header.
-            delay = min(delay, ttl)
-            ttl += REVOKE_SECONDS - delay
+        if expires := task_fields(message).get("expires"):
+            # The task must reach a worker, however late. Only a worker can mark it as revoked.
+            delay, ttl = min(delay, max(ttl, _seconds_until(expires) or 0.0)), None
     priority = min(max(_whole_number(properties, "priority"), 0), PRIORITY_MAX)
     value = {"key": key, "head": head, "body": body}
     envelope = Envelope(value, headers, priority=priority, due_in=due_in, delay=delay, ttl=ttl)
@@ -113,6 +110,19 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
             " send its name, or compress it with compression='zlib'"
         )
     return envelope
+
+
+def task_fields(message: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Returns the fields of a Celery task, such as ``id`` and ``expires``; none for any other message.
+
+    With ``task_protocol = 1`` they are in the body, which this function reads only if it is plain JSON."""
+    fields: Any = message["headers"]
+    if "task" not in fields and message["content_type"] == "application/json":
+        try:
+            fields = json.loads(message["body"] or "")
+        except ValueError:  # It is compressed, or its content type is wrong.
+            return {}
+    return fields if isinstance(fields, Mapping) and "task" in fields and "id" in fields else {}
 
 
 def headers_of(value: Any) -> dict[str, Any]:
