@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from celery import Celery
+from celery.exceptions import Reject
 
 import quorate.celery  # noqa: F401
 from quorate.ops.integrations.clients import shared_client
@@ -55,6 +56,12 @@ def make_app(settings: dict[str, Any]) -> Any:
     @app.task(name="note", shared=False)
     def note_task(text: str) -> None:
         note(text)
+
+    @app.task(name="fail", shared=False)
+    def fail(how: str) -> None:
+        if how == "dies":
+            os.kill(os.getpid(), signal.SIGKILL)
+        raise KeyError(how) if how == "raises" else Reject(how, requeue=how == "requeues")
 
     @app.task(name="kill_worker", shared=False)
     def kill_worker() -> None:

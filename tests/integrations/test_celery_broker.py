@@ -27,7 +27,7 @@ import quorate.celery
 import quorate.testing
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
 from quorate.ops.integrations.celery.broker.publishing import withheld
-from quorate.ops.integrations.celery.broker.shared_queues import SharedDelivery
+from quorate.ops.integrations.celery.broker.shared_queues import TURNS_MAX, SharedDelivery
 from quorate.ops.integrations.celery.broker.topology import matches
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.testing import Cluster
@@ -232,6 +232,66 @@ def test_only_requeued_and_unacknowledged_messages_come_again(connect: Connect) 
     assert all(message.delivery_info["redelivered"] for message in again)
     with pytest.raises(first.connection_errors, match="the channel is closed"):
         left.ack()
+
+
+@pytest.mark.parametrize("options", [{}, {"together": {"jobs": "shop"}}], ids=["plain", "co-located"])
+@pytest.mark.parametrize("fault", ["requeued", "channel closed", "session lost"])
+def test_a_task_that_keeps_returning_moves_behind_its_priority(
+    connect: Connect, fault: str, options: dict[str, Any]
+) -> None:
+    sender, seen = connect(**options), []
+    for name, priority in (("bad", 1), ("good", 1), ("low", 0)):
+        send(sender, name, headers={"task": name, "id": name}, priority=priority)
+    for turn in range(TURNS_MAX):
+        consumer = connect(name=f"consumer {turn}", **options)
+        wait_until(lambda: JOBS(sender.default_channel).queue_declare().message_count == 3)
+        seen.append(message := get(consumer))
+        if fault == "requeued":
+            message.requeue()
+        elif fault == "session lost":
+            consumer.connection.cluster.session.lose()
+        consumer.close()
+    wait_until(lambda: JOBS(sender.default_channel).queue_declare().message_count == 3)
+    assert [message.payload for message in seen] == ["bad"] * TURNS_MAX
+    later = [(one.payload, one.delivery_info["redelivered"]) for one in iter(lambda: get(sender), None)]
+    assert later == [("good", False), ("bad", True), ("low", False)]
+
+
+@pytest.mark.parametrize(
+    ("options", "properties"),
+    [({}, {"headers": {}}), ({}, {"expiration": 3600}), ({"attempts": 99}, {})],
+    ids=["no task", "time to live", "attempts"],
+)
+def test_a_message_keeps_its_place_if_it_is_no_task_or_has_a_limit(
+    connect: Connect, options: dict[str, Any], properties: dict[str, Any]
+) -> None:
+    connection = connect(**options)
+    send(connection, "first", "second", **{"headers": {"task": "name", "id": "id"}, **properties})
+    for _ in range(TURNS_MAX):
+        get(connection).requeue()
+    assert rest(connection) == ["first", "second"]
+
+
+@pytest.mark.parametrize("is_applied", [False, True], ids=["refused", "answer lost"])
+def test_a_task_whose_move_fails_is_neither_lost_nor_doubled(
+    connect: Connect, monkeypatch: pytest.MonkeyPatch, is_applied: bool
+) -> None:
+    connection, transact = connect(), quorate.blocking.Client.transact
+
+    def fail(*arguments: Any, **options: Any) -> None:
+        if not is_applied:
+            raise quorate.QuotaExceeded("the namespace is full")
+        transact(*arguments, **options)
+        raise TimeoutError
+
+    send(connection, "bad", "good", headers={"task": "name", "id": "id"})
+    for _ in range(TURNS_MAX):
+        get(connection).requeue()
+    monkeypatch.setattr(quorate.blocking.Client, "transact", fail)
+    if is_applied:
+        with pytest.raises(BrokerUnavailable):
+            get(connection)
+    assert rest(connection) == (["good", "bad"] if is_applied else ["bad", "good"])
 
 
 def test_a_program_that_exits_without_closing_has_acknowledged(

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 from uuid import UUID
@@ -147,6 +148,30 @@ def test_a_revocation_outlasts_all_workers(system: Any) -> None:
     with pytest.raises(TaskRevokedError, match="revoked"):
         result.get(GUARD_S)
     wait_until(lambda: not system.unfinished())
+
+
+# --- Bad tasks ----------------------------------------------------------------------------------------
+
+
+def test_a_task_that_always_fails_does_not_keep_later_tasks_from_running(system: Any) -> None:
+    app = system.app(
+        task_acks_late=True,
+        task_reject_on_worker_lost=True,
+        worker_prefetch_multiplier=1,
+        worker_lost_wait=0.1,
+    )
+    system.worker("-c1", *ALONE)
+    with app.producer_or_acquire() as producer:
+        publish = partial(producer.publish, routing_key="celery", content_type="application/json")
+        senders = [
+            partial(app.send_task, "unknown"),
+            partial(publish, b"{", headers={"task": "echo", "id": "undecodable"}),
+            partial(publish, b'"no task"'),
+            *(partial(app.tasks["fail"].delay, how) for how in ("raises", "rejects", "requeues", "dies")),
+        ]
+        for number, send in enumerate(senders):
+            send()
+            assert app.tasks["echo"].delay(number).get(GUARD_S) == number
 
 
 # --- Outage -------------------------------------------------------------------------------------------

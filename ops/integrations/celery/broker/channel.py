@@ -64,7 +64,9 @@ class Channel(StdChannel):
         self.connection: ConnectionState | None = connection
         """None once the channel is closed, which is how kombu tells."""
         self.channel_id: Final = next(_ids)
-        self.deliveries: Final = Deliveries(self, connection.inbox, connection.read_parts)
+        self.deliveries: Final = Deliveries(
+            self, connection.inbox, connection.read_parts, connection.move_to_end
+        )
         self.takes_late_acknowledgements = False
         """Whether an acknowledgement still removes a message after the channel has closed."""
         self._options: Final = connection.options

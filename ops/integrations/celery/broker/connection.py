@@ -22,7 +22,7 @@ from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.celery.broker.publishing import Publisher
-from quorate.ops.integrations.celery.broker.shared_queues import Outcomes, Prefetcher
+from quorate.ops.integrations.celery.broker.shared_queues import Outcomes, Prefetcher, SharedDelivery
 from quorate.ops.integrations.celery.broker.topology import (
     Topology,
     is_for_commands,
@@ -72,7 +72,7 @@ class ConnectionState:
         self.topology: Final = Topology(cluster, options)
         self.parts: Final = parts_of(cluster, f"{options.prefix}parts")
         self.delayed: Final = Delayed(cluster, self.topology, options.prefix)
-        self.publisher: Final = Publisher(self.topology, self.parts, self.delayed, options)
+        self.publisher: Final = Publisher(cluster, self.topology, self.parts, self.delayed, options)
         has_dead_letters = options.attempts is not None
         self.outcomes: Final = Outcomes(cluster, self.inbox, self.parts, has_dead_letters=has_dead_letters)
         self.local_queues: Final = LocalQueues(cluster, self.inbox, self.topology, options.call_timeout)
@@ -122,6 +122,11 @@ class ConnectionState:
         """Returns what the parts of a large message hold, or None if they are gone."""
         with self.calling():
             return self.parts.read(reference, timeout=self.options.call_timeout)
+
+    def move_to_end(self, delivery: SharedDelivery) -> bool:
+        """Puts a Celery task at the end of its queue; see ``Publisher.move_to_end``."""
+        with self.calling():
+            return self.publisher.move_to_end(delivery, self.options.call_timeout)
 
     def flush(self) -> None:
         """Waits until the cluster has this connection's acknowledgements and rejections."""

@@ -3,6 +3,9 @@
 The prefetch count holds for all consumers together. While the channel has room, a call waits at each of its
 queues, so more messages may arrive than fit. The surplus returns at once. A queue that was passed over in
 this way gets the next free place, so the queue with the fastest leader cannot starve the others.
+
+A message that is requeued, or whose consumer dies, returns to the head of its queue. A Celery task that does
+so again and again would keep the others from running. So the consumer that gets it next moves it to the end.
 """
 
 from __future__ import annotations
@@ -68,7 +71,7 @@ class Consumer:
             if isinstance(self.supply, LocalQueue):
                 raise
             # Consumers wait through an outage. That of rpc:// results would not recover from an error.
-            logger.warning("a large message comes again after the outage: %s", error)
+            logger.warning("a message comes again after the outage: %s", error)
             return False
         if message is not None:
             self._callback(message)
@@ -78,8 +81,15 @@ class Consumer:
 class Deliveries:
     """A channel's consumers and messages. Any thread may call the methods."""
 
-    def __init__(self, channel: Any, inbox: Inbox, read_parts: Callable[[bytes], Any]) -> None:
+    def __init__(
+        self,
+        channel: Any,
+        inbox: Inbox,
+        read_parts: Callable[[bytes], Any],
+        move_to_end: Callable[[SharedDelivery], bool],
+    ) -> None:
         self._read_parts: Final = read_parts
+        self._move_to_end: Final = move_to_end
         self._channel: Final = channel
         self._inbox: Final = inbox
         self._tags: Final = count(1)
@@ -189,11 +199,26 @@ class Deliveries:
             logger.error("a message is set aside: %s", error)
             self.finish(tag, methodcaller("set_aside"))
             return None
+        if not reference and self._gives_way(tag, held[0]):
+            return None
         fields["delivery_info"]["redelivered"] = held[0].is_redelivered
         note_if_revoked(fields["headers"])
         if no_ack:
             self.finish(tag, ACKNOWLEDGE)
         return Message(channel=self._channel, delivery_tag=tag, **fields)
+
+    def _gives_way(self, tag: int, delivery: Delivery) -> bool:
+        """Moves a task that has had its turns to the end of its queue. Returns whether it did."""
+        if not isinstance(delivery, SharedDelivery) or not delivery.has_had_its_turns:
+            return False
+        try:
+            is_moved = self._move_to_end(delivery)
+        except BaseException:
+            self.finish(tag, ABANDON)
+            raise
+        if is_moved:
+            self.finish(tag, lambda _: None)  # The transaction has completed it.
+        return is_moved
 
     def holds(self, tag: int) -> bool:
         """Whether a message is unacknowledged, and no other consumer may have it."""

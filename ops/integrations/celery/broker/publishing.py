@@ -9,13 +9,25 @@ from typing import Any, Final
 
 from amqp.exceptions import ChannelError
 
+from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.delayed import Delayed, revoked_copy, revoked_ids
-from quorate.ops.integrations.celery.broker.envelopes import Envelope, reference_in, restored, seal
+from quorate.ops.integrations.celery.broker.envelopes import (
+    Envelope,
+    reference_in,
+    restored,
+    seal,
+    task_fields,
+    unseal,
+)
 from quorate.ops.integrations.celery.broker.local_queues import log_entry
 from quorate.ops.integrations.celery.broker.options import Options
+from quorate.ops.integrations.celery.broker.shared_queues import REDELIVERED, SharedDelivery
 from quorate.ops.integrations.celery.broker.topology import Topology
+from quorate.ops.integrations.outages import TRANSIENT
 from quorate.ops.integrations.parts import Owner, Parts
-from quorate.primitives.errors import TooLarge
+from quorate.primitives.errors import Overloaded, QuorateError, TooLarge
+from quorate.primitives.handles.steps import step
+from quorate.router.blocking.handles_generated import Client
 
 LOCAL_SECONDS: Final = 300.0
 """How long the parts of a message for local queues stay. Celery's commands and replies expire then, too."""
@@ -45,7 +57,10 @@ def withheld() -> Iterator[list[Submission]]:
 class Publisher:
     """The sending side of a connection. ``timeout`` is for each call to the cluster."""
 
-    def __init__(self, topology: Topology, parts: Parts, delayed: Delayed, options: Options) -> None:
+    def __init__(
+        self, client: Client, topology: Topology, parts: Parts, delayed: Delayed, options: Options
+    ) -> None:
+        self._client: Final = client
         self._topology: Final = topology
         self._parts: Final = parts
         self._delayed: Final = delayed
@@ -73,6 +88,27 @@ class Publisher:
                 reference = self._parts.put_briefly(envelope.joined(), LOCAL_SECONDS, timeout=timeout)
                 value = envelope.stub(reference)
             self._topology.log(exchange).append(log_entry(envelope, value), timeout=timeout)
+
+    def move_to_end(self, delivery: SharedDelivery, timeout: float) -> bool:
+        """Puts a Celery task behind the others of its priority, in one transaction. The task must not be in
+        parts. Returns False if the consumer still has the message. After an error, it may have moved."""
+        message, queue = unseal(delivery.value), self._topology.queue_of(delivery.queue)
+        if not task_fields(message):
+            return False
+        envelope = seal(message, "", queue, self._options.eta_lead)  # Only for its options.
+        try:
+            options = envelope.options(self._topology.route("", queue).queues.get(queue))
+            if options["ttl"] is not None:  # Its time to live would begin again.
+                return False
+            submit = step(delivery.queue.submit, {**delivery.value, REDELIVERED: True}, **options)
+            _, number = self._client.transact(step(delivery.task.complete), submit, timeout=timeout)
+        except QuorateError as error:
+            if isinstance(error, TRANSIENT) and not isinstance(error, Overloaded):
+                raise
+            logger.warning("a task that keeps returning stays at the head of %r: %s", queue, error)
+            return False
+        self._delayed.note(envelope, {queue: number}, timeout)
+        return True
 
     def _withhold(self, queue: str, envelope: Envelope, queue_ttl: float | None) -> Submission:
         if envelope.is_large:

@@ -23,6 +23,11 @@ from quorate.router.blocking.waits import reached
 BATCH_MAX: Final = 100
 """The most tasks that one call takes or completes."""
 
+TURNS_MAX: Final = 3
+"""A Celery task that was delivered this often goes to the end of its queue."""
+REDELIVERED: Final = "redelivered"
+"""A field in the value of such a task, whose attempts count from 1 again. Older releases ignore it."""
+
 _late: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
 """The last tasks that this process has acknowledged after losing them: each with its queue, number
 and id. It may take them again before they are removed."""
@@ -147,7 +152,12 @@ class SharedDelivery:
     @property
     def is_redelivered(self) -> bool:
         """Whether a consumer had it before."""
-        return self.task.attempt > 1
+        return self.task.attempt > 1 or REDELIVERED in self.value
+
+    @property
+    def has_had_its_turns(self) -> bool:
+        """Whether it keeps returning to the head of its queue, and no limit of attempts will end that."""
+        return self.task.attempt > TURNS_MAX and not self.outcomes.has_dead_letters
 
     @property
     def is_lost(self) -> bool:

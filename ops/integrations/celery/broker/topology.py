@@ -31,7 +31,7 @@ from quorate.ops.integrations.chores import Chore
 from quorate.ops.integrations.outages import Outage, outage_of, persist
 from quorate.primitives.errors import PermissionDenied
 from quorate.primitives.process_local import ProcessLocal
-from quorate.primitives.wire.together import full_name
+from quorate.primitives.wire.together import full_name, split_name
 from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
 
 EXCHANGE_TYPES: Final = ("direct", "topic", "fanout")
@@ -112,6 +112,10 @@ class Topology:
     def name_of(self, queue: str) -> str:
         """Returns the full name of that work queue."""
         return full_name(dict(self._options.together).get(queue), f"{self._options.prefix}queue/{queue}")
+
+    def queue_of(self, tasks: WorkQueue) -> str:
+        """Returns the shared queue whose messages a work queue holds."""
+        return split_name(tasks.name)[1].removeprefix(f"{self._options.prefix}queue/")
 
     def queues(self) -> list[str]:
         """Returns the shared queues, also those that have messages and are not declared yet."""
