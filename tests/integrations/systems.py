@@ -12,6 +12,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -37,6 +38,11 @@ def make_app(settings: dict[str, Any]) -> Any:
     @app.task(name="echo", shared=False)
     def echo(value: Any) -> Any:
         return value
+
+    @app.task(name="take_time", shared=False)
+    def take_time(seconds: float) -> float:
+        time.sleep(seconds)
+        return seconds
 
     @app.task(name="fan_out", shared=False)
     def fan_out(count: int) -> None:

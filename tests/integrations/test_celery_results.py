@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -91,6 +92,11 @@ def start_chord(app: Celery, size: int) -> tuple[Any, list[Context]]:
 
 def finish(app: Celery, request: Context, value: object) -> None:
     app.backend.mark_as_done(request.id, value, request)
+
+
+def lives(entries: Any) -> dict[str, float]:
+    """The seconds until each entry of a map expires."""
+    return {key: entries.ttl(key) or 0 for key in list(entries.keys())}
 
 
 # --- Storing --------------------------------------------------------------------------------------------
@@ -455,6 +461,81 @@ def test_the_body_gets_results_that_are_ignored_or_added(app: Celery) -> None:
     assert app.AsyncResult(first.id).state == states.PENDING
 
 
+@pytest.mark.parametrize("is_sent", [True, False], ids=["sent", "still being sent"])
+def test_a_finished_task_renews_all_that_its_chord_needs(
+    make_app: MakeApp, quorate_client: Client, entries: Map, is_sent: bool
+) -> None:
+    hour, text = 3600, "x" * (1 << 20)
+    app, parts = make_app(result_expires=hour), quorate_client.sorted_map("celery/results/parts")
+    _, (large, ignored, forgotten, repeated, renewing, last) = start_chord(app, 6)
+    added = Context(id="added", group=last.group, chord=last.chord)
+    app.backend.add_to_chord(last.group, app.AsyncResult(added.id))
+    app.backend.mark_as_done(ignored.id, "ignored", ignored, store_result=False)
+    app.backend.mark_as_done(repeated.id, "earlier")
+    for request, value in ((large, text), (forgotten, "forgotten"), (repeated, "new"), (added, "added")):
+        finish(app, request, value)
+    app.backend.forget(forgotten.id)
+    if not is_sent:
+        entries.put(f"{app.backend.get_key_for_chord(last.group)}.size", "sending")
+    for one in (entries, parts):  # Most of the hour passes.
+        for key in list(one.keys()):
+            one.set_ttl(key, hour / 4)
+    entries.set_ttl(lasting := app.backend.get_key_for_task(added.id), None)
+    finish(make_app(result_expires=hour), renewing, "renewing")
+    left = lives(entries) | lives(parts)
+    assert {key for key, seconds in left.items() if seconds < hour} <= {"sweeping"}
+    assert left[lasting] == math.inf
+    app.backend.set_chord_size(last.group, 6)
+    finish(make_app(result_expires=hour), last, "last")
+    (body,) = sent(app)
+    assert body.args == [[text, "ignored", "forgotten", "new", "renewing", "last", "added"]]
+
+
+def test_a_worker_that_knows_a_chord_renews_it_when_its_time_comes(
+    make_app: MakeApp, entries: Map, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hour, clock = 3600, SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr("quorate.ops.integrations.celery.results.chords.time", clock)
+    app = make_app(result_expires=hour)
+    _, (first, second, _) = start_chord(app, 3)
+    finish(app, first, 1)
+    for key in list(entries.keys()):
+        entries.set_ttl(key, hour / 2)
+    clock.monotonic = lambda: hour
+    finish(app, second, 2)
+    assert min(lives(entries).values()) > hour
+
+
+def test_a_chord_that_never_expires_keeps_its_own_results_until_it_ends(
+    make_app: MakeApp, entries: Map
+) -> None:
+    app = make_app(result_expires=None)
+    _, (ignored, last) = start_chord(app, 2)
+    app.backend.mark_as_done(ignored.id, "ignored", ignored, store_result=False)
+    assert set(lives(entries).values()) == {math.inf}
+    finish(app, last, "last")
+    assert [key for key, left in lives(entries).items() if left == math.inf] == [
+        app.backend.get_key_for_task(last.id)
+    ]
+
+
+def test_the_body_gets_a_result_that_was_forgotten(app: Celery, entries: Map) -> None:
+    result, (first, second) = start_chord(app, 2)
+    finish(app, first, 1)
+    result.forget()
+    assert app.AsyncResult(first.id).state == states.PENDING
+    finish(app, second, 2)
+    assert [body.args for body in sent(app)] == [[[1, 2]]]
+    result.forget()
+    assert not [key for key in lives(entries) if second.id in key]
+
+
+def test_a_program_can_forget_a_result_that_it_cannot_read(make_app: MakeApp, entries: Map) -> None:
+    make_app(result_serializer="pickle", result_accept_content=["pickle"]).backend.mark_as_done("task", 1)
+    make_app().AsyncResult("task").forget()
+    assert entries.size() == 0
+
+
 def test_a_header_may_be_a_generator(app: Celery) -> None:
     chord((app.signature("part") for _ in range(4)), app.signature("body"), app=app)()
     for number, request in enumerate(sent(app)):
@@ -464,7 +545,7 @@ def test_a_header_may_be_a_generator(app: Celery) -> None:
 
 @pytest.mark.parametrize(
     ("fault", "message"),
-    [("fails", "Dependency .* raised KeyError"), ("is forgotten", "is gone"), ("expires", "expired before")],
+    [("fails", "Dependency .* raised KeyError"), ("is removed", "is gone"), ("expires", "expired before")],
 )
 def test_a_chord_that_cannot_end_fails_its_body(app: Celery, entries: Map, fault: str, message: str) -> None:
     result, (first, second) = start_chord(app, 2)
@@ -472,8 +553,8 @@ def test_a_chord_that_cannot_end_fails_its_body(app: Celery, entries: Map, fault
         app.backend.mark_as_failure(first.id, KeyError(), request=first)
     else:
         finish(app, first, 1)
-    if fault == "is forgotten":
-        app.backend.forget(first.id)
+    if fault == "is removed":
+        entries.remove(app.backend.get_key_for_task(first.id))
     if fault == "expires":
         entries.clear()
     finish(app, second, 2)

@@ -88,6 +88,13 @@ def test_distant_times_and_times_without_a_zone_mean_the_same(system: Any) -> No
     assert [result.state for result in distant] == ["PENDING"] * 2
 
 
+def test_a_chord_that_makes_progress_outlasts_the_expiry_of_results(system: Any) -> None:
+    app = system.app(result_expires=6)
+    system.worker("-P", "solo", *ALONE)
+    body = chord([app.tasks["take_time"].s(0.5) for _ in range(24)], app.tasks["echo"].s())()
+    assert app.AsyncResult(body.id).get(2 * GUARD_S) == [0.5] * 24
+
+
 # --- Crowd --------------------------------------------------------------------------------------------
 
 

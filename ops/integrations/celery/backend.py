@@ -17,17 +17,18 @@ from celery.backends.base import BaseKeyValueStoreBackend
 from celery.exceptions import ChordError, ImproperlyConfigured, SoftTimeLimitExceeded
 from celery.exceptions import TimeoutError as WaitTimeout
 from celery.result import ResultSet
-from kombu.exceptions import EncodeError
+from kombu.exceptions import ContentDisallowed, DecodeError, EncodeError
 from kombu.utils.encoding import bytes_to_str
 
 from quorate.ops.integrations.celery.results.chords import (
-    DONE_SECONDS,
     Chords,
     Shape,
-    copy_key,
+    forgotten_key,
     guard_chord_task,
     ids_in,
+    ignored_key,
     shape_of,
+    with_slack,
 )
 from quorate.ops.integrations.celery.results.retries import BackendDown, is_transient, logger, retrying
 from quorate.ops.integrations.celery.results.waiting import KeyFollower
@@ -143,7 +144,9 @@ class Backend(BaseKeyValueStoreBackend):
 
     def _open_chords(self, client: Client) -> Chords:
         large = LargeMap(client, self._options.map)
-        return Chords(large, partial(self._ask_through, client), self._insist, self._chord_ttl)
+        return Chords(
+            large, partial(self._ask_through, client), self._insist, self._chord_ttl, self.get_key_for_task
+        )
 
     def _ttl_of(self, setting: str, given: Any = None) -> float | None:
         """Returns a setting in seconds, or None for no expiry. The default is ``result_expires``."""
@@ -201,7 +204,30 @@ class Backend(BaseKeyValueStoreBackend):
 
     def delete(self, key: str) -> None:
         """Removes a payload."""
-        self._ask(LargeMap.remove, key)
+        self._large.call(self._delete, key)
+
+    def _delete(self, large: LargeMap, key: str) -> None:
+        ask = partial(self._ask_through, large.client)
+        while (found := ask(large.map.entry, key)) is not None:
+            if (payload := ask(large.whole, key, found.value)) is not None:
+                self._leave_to_chord(payload)
+            if ask(large.map.remove, key, revision=found.revision):
+                ask(large.parts.discard, found.value)
+                return
+
+    def _leave_to_chord(self, payload: str | bytes) -> None:
+        """Copies a result that is about to be removed, if it belongs to a chord that is running."""
+        try:
+            meta = self.decode(payload)
+        except (ContentDisallowed, DecodeError) as error:  # A program may forget what it cannot read.
+            logger.warning("cannot tell whether a chord needs a result that is forgotten: %s", error)
+            return
+        match meta:
+            case {"group_id": group_id, "task_id": task_id, "status": state} if state in states.READY_STATES:
+                key = self.get_key_for_chord(group_id)
+                if self._chords.call(Chords.is_running, key):
+                    ttl = with_slack(self._chord_ttl)
+                    self._ask(LargeMap.put, forgotten_key(key, task_id), payload, ttl=ttl)
 
     def expire(self, key: str, value: float | None) -> None:
         """Lets a payload expire in ``value`` seconds, or never with 0 or None."""
@@ -229,8 +255,9 @@ class Backend(BaseKeyValueStoreBackend):
     ) -> Any:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         ttl = self._failure_ttl if state == states.FAILURE else self._ttl
-        if getattr(request, "chord", None):  # The body needs the result, however long the header takes.
-            ttl = ttl and self._chord_ttl and max(ttl, self._chord_ttl)
+        if getattr(request, "chord", None):  # The body needs the result for as long as the chord lives.
+            chord_ttl = with_slack(self._chord_ttl)
+            ttl = ttl and chord_ttl and max(ttl, chord_ttl)
         self._store(self.get_key_for_task(task_id), {**meta, "task_id": bytes_to_str(task_id)}, ttl)
         return result
 
@@ -410,15 +437,16 @@ class Backend(BaseKeyValueStoreBackend):
         """Counts a finished task of a header. After the last one, sends the body or fails it."""
         if not request.id or not request.group:
             return
+        chord_key = self.get_key_for_chord(request.group)
 
         def store(key: str) -> None:
             meta = {"task_id": request.id, "status": state, "result": self.encode_result(result, state)}
-            self._store(key, meta, self._chord_ttl or DONE_SECONDS)
+            self._store(key, meta, with_slack(self._chord_ttl))
 
         if (self._thread.key, self._thread.state) != (self.get_key_for_task(request.id), state):
-            store(self._ignored_key(request.group, request.id))  # The body needs even an ignored result.
+            store(ignored_key(chord_key, request.id))  # The body needs even an ignored result.
         if not self._thread.is_stored:
-            self._chords.call(Chords.keep_copy, self.get_key_for_chord(request.group), request.id, store)
+            self._chords.call(Chords.keep_copy, chord_key, request.id, store)
         self._count(request)
 
     def count_if_succeeded(self, request: Any, *, is_skipped: bool = True) -> None:
@@ -428,9 +456,6 @@ class Backend(BaseKeyValueStoreBackend):
             meta = self.get_task_meta(request.id)
             if meta["status"] == states.SUCCESS and (is_skipped or meta.get("group_id") == request.group):
                 self._count(request)
-
-    def _ignored_key(self, group_id: str, task_id: str) -> str:
-        return str(self.get_key_for_chord(group_id, f".result.{task_id}"))
 
     def _count(self, request: Any) -> None:
         key = self.get_key_for_chord(request.group)
@@ -455,16 +480,15 @@ class Backend(BaseKeyValueStoreBackend):
         if header is None:
             raise ChordError(f"chord {group_id} expired before its header finished: {remedy}")
         ids = list(ids_in(header))
-        copy_of = partial(copy_key, self.get_key_for_chord(group_id), run)
         metas: dict[str, Meta] = {}
-        for key_of in (copy_of, partial(self._ignored_key, group_id), self.get_key_for_task):
+        for key_of in self._chords.call(Chords.places, self.get_key_for_chord(group_id), run):
             metas |= self._finished({key_of(one): one for one in ids if one not in metas})
 
         def value(part: str | Shape) -> Any:
             if not isinstance(part, str):
                 return [value(one) for one in part]
             if part not in metas:
-                raise ChordError(f"the result of task {part} is gone: do not forget() it, or {remedy}")
+                raise ChordError(f"the result of task {part} is gone: {remedy}")
             result = metas[part]["result"]
             if metas[part]["status"] in states.PROPAGATE_STATES:
                 cause = result if isinstance(result, Exception) else None

@@ -11,6 +11,10 @@ A chord has four entries in the map of results, whose keys begin with the chord'
 The body gets the results from the tasks' own entries. But such an entry keeps its first success, which may
 belong to an earlier task with the same id. The chord then gets its own copy of the new result.
 
+A chord expires only if none of its tasks finishes for ``result_chord_expires``. To renew all its entries and
+results after each task would take quadratic time. So they live ``SLACK`` times as long, and a worker renews
+them when it counts a task and finds that the slack is used up.
+
 A worker that finds the count complete locks the chord, sends the body, and only then marks the chord as done.
 So if it dies in between, the task's next run sends the body.
 """
@@ -18,7 +22,9 @@ So if it dies in between, the task's next run sends the body.
 from __future__ import annotations
 
 import json
+import math
 import secrets
+import time
 import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -30,6 +36,7 @@ from celery.result import ResultSet
 
 from quorate.ops.integrations.celery.patches import patch_request
 from quorate.ops.integrations.celery.results.retries import logger
+from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.parts import LargeMap, is_large
 from quorate.primitives.errors import QuorateError
 
@@ -37,7 +44,10 @@ SENDING: Final = "sending"
 DONE: Final = "done"
 DONE_SECONDS: Final = 86_400.0
 """How long a finished chord is remembered if results never expire."""
+SLACK: Final = 1.5
 SIZES_MAX: Final = 1024
+WINDOW: Final = 200
+"""Calls that are under way at a time."""
 RUN: Final = 1 << 32
 
 Shape = list["str | Shape"]
@@ -62,18 +72,38 @@ def copy_key(key: str, run: int, task_id: str) -> str:
     return f"{key}.copy.{run}.{task_id}"
 
 
+def ignored_key(key: str, task_id: str) -> str:
+    """Returns the key of a result that Celery does not store, but that the chord's body needs."""
+    return f"{key}.result.{task_id}"
+
+
+def forgotten_key(key: str, task_id: str) -> str:
+    """Returns the key of a result that a program has forgotten while its chord was running."""
+    return f"{key}.forgotten.{task_id}"
+
+
+def with_slack(ttl: float | None) -> float | None:
+    """Returns the time to live of a chord's entries for the setting ``result_chord_expires``."""
+    return None if ttl is None else time_to_live(SLACK * ttl)
+
+
 class Chords:
     """The chords of one map. Threads can share it."""
 
-    def __init__(self, large: LargeMap, ask: Caller, store: Caller, ttl: float | None) -> None:
-        """``ask`` makes the calls of the program that sends a chord, and ``store`` those of workers."""
+    def __init__(
+        self, large: LargeMap, ask: Caller, store: Caller, ttl: float | None, task_key: Callable[[str], str]
+    ) -> None:
+        """``ask`` makes the calls of the program that sends a chord, and ``store`` those of workers.
+        ``task_key`` returns the key of a task's own entry."""
         self._large: Final = large
         self._entries: Final = large.map
         self._ask: Final = ask
         self._store: Final = store
-        self._ttl: Final = ttl
-        self._sizes: Final[dict[tuple[str, int], int]] = {}
-        """Sizes by key and run. A chord only grows, so a count below a known size needs no read."""
+        self._ttl: Final = with_slack(ttl)
+        self._task_key: Final = task_key
+        self._known: Final[dict[tuple[str, int], tuple[int, float]]] = {}
+        """By key and run: a chord's size, and when to renew it, on the monotonic clock. A chord only grows,
+        so until then a count below that size needs no read."""
 
     def begin(self, key: str, header: Shape) -> None:
         """Stores a chord before its first task is sent. A chord that is sent again counts from zero."""
@@ -93,6 +123,15 @@ class Chords:
             return [*(added or []), *(one for one in shape if one not in (added or []))]
 
         self._store(self._entries.compute, f"{key}.added", extended, ttl=self._ttl)
+
+    def is_running(self, key: str) -> bool:
+        """Whether a chord has begun, and has neither ended nor expired."""
+        return self._ask(self._entries.get, f"{key}.size") not in (None, DONE)
+
+    def places(self, key: str, run: int) -> list[Callable[[str], str]]:
+        """Returns functions from a task's id to a key that may hold its result. The first result counts."""
+        own = self._task_key
+        return [partial(copy_key, key, run), partial(ignored_key, key), own, partial(forgotten_key, key)]
 
     def keep_copy(self, key: str, task_id: str, store: Callable[[str], object]) -> None:
         """Lets ``store`` put a task's result under its :func:`copy_key`, unless the task is counted already.
@@ -124,30 +163,76 @@ class Chords:
         which is None if the chord has expired."""
         total = self._store(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl)
         run, count = divmod(total.count, RUN)
-        if count < self._sizes.get((key, run), 0):
+        known_size, renew_at = self._known.get((key, run), (0, 0.0))
+        if count < known_size and time.monotonic() < renew_at:
             return
         size, added = self._read(key, "size", "added")
         if isinstance(size, int):
             size += sum(1 for _ in ids_in(added or []))
-            if count < size:
-                if len(self._sizes) >= SIZES_MAX:
-                    self._sizes.clear()
-                self._sizes[key, run] = size
-                return
-        if size not in (SENDING, DONE):
-            self._finish(key, partial(finish, run))
+        if size == SENDING:
+            self._keep_alive(key, run)
+        elif isinstance(size, int) and count < size:
+            if len(self._known) >= SIZES_MAX:
+                self._known.clear()
+            self._known[key, run] = size, self._keep_alive(key, run)
+        elif size != DONE:
+            self._finish(key, run, finish)
 
-    def _finish(self, key: str, finish: Callable[[Shape | None], object]) -> None:
+    def _keep_alive(self, key: str, run: int) -> float:
+        """Renews a chord if its slack is used up. Returns when to check again, on the monotonic clock."""
+        now = time.monotonic()
+        if (slack := self._slack(key)) <= 0:
+            with self._locked(key):
+                if self._slack(key) <= 0:  # Otherwise another worker has renewed it.
+                    self._renew(key, run)
+        return now + slack
+
+    def _slack(self, key: str) -> float:
+        """Returns the seconds until a chord must be renewed. Its header is its oldest entry."""
+        if self._ttl is None:
+            return math.inf
+        left: float = self._store(self._entries.ttl, f"{key}.header") or 0.0
+        return left - self._ttl / SLACK
+
+    def _renew(self, key: str, run: int) -> None:
+        header, added = self._read(key, "header", "added")
+        if header not in (None, DONE):
+            ids = list(ids_in([*_unpack(header), *(added or [])]))
+            results = [key_of(one) for key_of in self.places(key, run) for one in ids]
+            self._store(self._extend, [f"{key}.size", f"{key}.count", f"{key}.added", *results])
+            self._store(self._extend, [f"{key}.header"])  # Last, so that another worker completes a renewal.
+
+    def _extend(self, keys: list[str], timeout: float | None) -> None:
+        """Gives the chord's time to live to those of these entries that would expire earlier."""
+        each: Any = partial(call_each, self._large.client, WINDOW, timeout=timeout)
+        found: dict[Any, Any] = self._entries.get_many(keys, timeout=timeout)
+        lives = zip(found, each(self._entries.ttl, zip(found)), strict=True)
+        short = [one for one, left in lives if left is not None and left < self._ttl]
+        for one in short:
+            self._large.parts.renew(found[one], self._ttl, timeout=timeout)
+        each(self._entries.set_ttl, [(one, self._ttl) for one in short])
+
+    def _finish(self, key: str, run: int, finish: Callable[[int, Shape | None], object]) -> None:
         with self._locked(key):
             size, header, added = self._read(key, "size", "header", "added")
             if size in (SENDING, DONE) or header == DONE:
                 return
-            finish(None if size is None or header is None else [*_unpack(header), *(added or [])])
+            shape = None if size is None or header is None else [*_unpack(header), *(added or [])]
+            finish(run, shape)
             # Replacing the count drops its members. A task that runs again later still finds the mark.
             done = _entries(key, {"header": DONE, "added": None, "size": DONE, "count": 0})
             self._store(self._entries.put_many, done, ttl=self._ttl or DONE_SECONDS)
             if is_large(header):
                 self._store(self._large.discard_replaced, done)
+            if self._ttl is None:
+                self._remove_results(key, run, shape or [])
+
+    def _remove_results(self, key: str, run: int, header: Shape) -> None:
+        """Removes the results that only a chord has, because they would never expire."""
+        places = [key_of for key_of in self.places(key, run) if key_of is not self._task_key]
+        keys = [key_of(one) for key_of in places for one in ids_in(header)]
+        for one in self._store(self._entries.get_many, keys):
+            self._store(self._large.remove, one)
 
     @contextmanager
     def _locked(self, key: str) -> Iterator[None]:
