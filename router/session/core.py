@@ -212,8 +212,8 @@ class SessionCore:
     def pause_before(self, now_ms: int, shares: list[Share], pause_s: float) -> float:
         """Returns the seconds to wait before an attempt: a random part of ``pause_s``, or of a longer time if
         one of its slots is crowded."""
-        longest_s = max(pause_s, self._crowded.pause_ms(now_ms, shares) / 1000)
-        return self._context.random.uniform(0, longest_s) if longest_s else 0.0
+        longest_ms = max(int(pause_s * 1000), self._crowded.pause_ms(now_ms, shares))
+        return self._context.random.randrange(0, longest_ms) / 1000 if longest_ms else 0.0
 
     def attempt(self, now_ms: int, shares: list[Share]) -> Attempt:
         """Starts an attempt at a transaction across groups. Raises like :meth:`command`."""
