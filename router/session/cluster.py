@@ -23,6 +23,8 @@ from quorate.router.wire.frames import FrameKind, malformed
 
 _FATAL: Final = frozenset(("version", "protocol"))
 """Codes of refusals that a retry cannot change."""
+_LATE: Final = "the client sent no greeting within"
+"""Nodes up to 1.0 give this refusal the code ``protocol``, but the program has only paused."""
 _DENIED: Final = "denied"
 SEEN_GROUPS_MAX: Final = 32
 BOOTS_MAX: Final = 4
@@ -106,7 +108,7 @@ class ClusterUpdates:
         code, text = decode_refused(payload)
         if code == _DENIED:
             raise PermissionDenied(text)
-        if code in _FATAL:
+        if code in _FATAL and not text.startswith(_LATE):
             raise ProtocolError(f"it refused the connection: {text}")
         return text
 

@@ -67,7 +67,7 @@ _SMALL_BYTES: Final = 4096
 """Answers of this size pile up only as fast as requests come, and the node stops reading those."""
 _WHAT: Final = "a client's connection"
 _STOPPING: Final = "the node is stopping"
-_CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "protocol"}
+_CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "unavailable"}
 """The protocol's code for each denial that is not ``DENIED``."""
 
 

@@ -451,7 +451,7 @@ async def test_a_client_that_sends_no_hello_is_disconnected(serving: Serving) ->
     async with serving(handshake_s=0.2) as rig:
         client = await rig.client()
         await client.stream.send_all(b"\0\0")
-        assert "no greeting within 0.2 s" in (await client.refusal())[1]
+        assert await client.refusal() == ("unavailable", "the client sent no greeting within 0.2 s")
         assert rig.server.refused.failed == 1
 
 
