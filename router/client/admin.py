@@ -10,8 +10,10 @@ from typing import Any, Final, TypeVar
 import anyio
 
 from quorate.primitives.errors import Code, Overloaded, PermissionDenied, QuorateError, Unavailable
-from quorate.primitives.host.catalog import decode_found
-from quorate.primitives.registry import names
+from quorate.primitives.host.catalog import Found, decode_found
+from quorate.primitives.levels import LEVEL_OF_SETTINGS
+from quorate.primitives.registry import handle, names
+from quorate.primitives.replicated.settings import values_in
 from quorate.primitives.wire.codec import check_namespace, decode_value
 from quorate.primitives.wire.ids import GroupId, PrimitiveId
 from quorate.primitives.wire.together import check_full_name
@@ -133,9 +135,24 @@ class Administrator:
             "created": found.revision,
             "pinned": not found.partitions,
             "config": found.config,
+            "settings": await self._settings(space, called, found),
             "deleting": found.deleting,
             "partitions": [
                 {"partition": at, "slot": place, "group": shard_map.group(place)}
                 for at, place in enumerate(slots)
             ],
         }
+
+    async def _settings(self, namespace: str, name: str, found: Found) -> dict[str, int | None]:
+        """Returns a primitive's setting: the last that ``configure`` has set, or else its first."""
+        driver, type_name = self._driver, names().get(found.type)
+        setting = "" if type_name is None or type_name == "machine" else handle(type_name).SETTING
+        if not setting:
+            return {}
+        values = [found.config]
+        if driver.core.level >= LEVEL_OF_SETTINGS:
+            call = driver.core.catalog.lookup(driver.begin(), namespace, name, settings=True)
+            answer = await driver.outcome(call)
+            if answer is not None and answer.code == Code.OK:
+                values += values_in(decode_found(answer.result).config)
+        return {setting: int.from_bytes(values[-1]) or None}

@@ -276,6 +276,8 @@ class PrimitiveDescription(TypedDict):
     created: int
     pinned: bool
     config: bytes
+    settings: dict[str, int | None]
+    """Such as a work queue's ``attempts``, as it was created or last configured; None: not set."""
     deleting: bool
     partitions: list[PartitionPlace]
 

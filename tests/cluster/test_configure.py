@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 import quorate
@@ -9,6 +11,7 @@ import quorate.testing
 from quorate.primitives import registry
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.replicated.settings import VALUES_MAX
+from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -99,3 +102,13 @@ def test_parties_pass_when_their_barrier_needs_no_more(client):
     wait_until(lambda: barrier.waiting() == 2)
     barrier.configure(parties=2)
     assert [call.result(GUARD_S) for call in calls][2:] == [0, 1]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_commands_show_the_current_value_and_tell_of_a_new_name(cluster, kind):
+    setting, name = registry.handle(kind).SETTING, f"shown {kind}"
+    for number, is_new in ((3, True), (5, False)):
+        done = command(kind.replace("_", "-"), "configure", name, f"--{setting}={number}", url=cluster.url)
+        assert (done.returncode, "did not exist" in done.stderr) == (0, is_new)
+        shown = command("primitive", "info", name, "-w", "json", url=cluster.url)
+        assert json.loads(shown.stdout)[setting] == number

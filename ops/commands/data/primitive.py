@@ -100,7 +100,7 @@ async def ls(
 
 @app.command
 async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
-    """Print a primitive's type, size, partitions and groups.
+    """Print a primitive's type, size, partitions, groups and settings.
 
     Exit code 3: the name does not exist.
 
@@ -116,6 +116,9 @@ async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
             return NOT_FOUND
         handle: Any = client.open(description["type"], name)
         size = await handle.size() if hasattr(handle, "size") else None
+        settings = description["settings"]
+        if description["type"] == "semaphore":  # `resize` changes the number, too.
+            settings["permits"] = (await handle.counts()).limit
     record = {
         "name": description["name"],
         "type": description["type"],
@@ -126,6 +129,7 @@ async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
     }
     if size is not None:
         record["size"] = size
+    record |= settings
     return await write_result(common.write, Answer(record, parts=True))
 
 

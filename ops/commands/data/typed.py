@@ -39,7 +39,7 @@ from typing import (
 
 from quorate.ops.cli.arguments import Flag, KeyKind, Meaning, Positive, ReadOption, Revision, ValueKind
 from quorate.ops.cli.common import NAMING, CommonOptions, Naming, changing, following, reading, waiting
-from quorate.ops.cli.exits import BROKEN_PIPE, FAILED, NOT_FOUND, Failure, UsageError, leaf, one_line
+from quorate.ops.cli.exits import BROKEN_PIPE, FAILED, NOT_FOUND, Failure, UsageError, leaf, notice, one_line
 from quorate.ops.cli.output import Answer, Format, Result, answer_with, tell_position, write_one, write_result
 from quorate.ops.cli.program import App, Lazily, Parameter
 from quorate.ops.cli.sources import is_input
@@ -47,6 +47,7 @@ from quorate.ops.cli.values import READ_LEVELS, parse_element, parse_key, parse_
 from quorate.primitives.handles.handle import LINEARIZABLE, Handle
 from quorate.primitives.registry import TYPES
 from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.together import shown_name
 from quorate.router.client.client import Client
 
 H = TypeVar("H", bound=Handle)
@@ -93,6 +94,8 @@ _MEANT: Final = (
     (_KEY_AS, (Meaning.KEY, Meaning.ELEMENT)),
 )
 """Options that a command has if one of its arguments has one of these meanings."""
+_ADJUSTING: Final = ("configure", "set_limits")
+"""These commands say so if they create a primitive, since its name is then most likely mistyped."""
 _COMMON: Final = Option("common", Naming, NAMING, "")
 _HELPS: Final = {
     "key": "The key.",
@@ -294,7 +297,13 @@ class TypedCommand:
         async with self._reach(common) as client:
             with usage_errors():
                 handle = open_handle(client)
+                is_new = self._body.__name__ in _ADJUSTING and not await handle.exists()
                 outcome = await call(handle)
+                if is_new:
+                    notice(
+                        f"{shown_name(name)} did not exist, so this command has created it; if the name is "
+                        "mistyped, remove it with `quorate primitive delete`"
+                    )
                 if extra.get("show_position"):
                     outcome = _with_position(common, outcome, await handle.position())
                 if outcome is None or isinstance(outcome, int):
