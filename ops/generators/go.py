@@ -23,9 +23,10 @@ _TYPES: Final = {
     "value": "V",
     "position": "Position",
 }
-_UNLESS_LOST: Final = """if h.isLost() { // A release just before the time limit would use no attempt.
+_BEFORE_RETURN: Final = """if h.isLost() { // A release just before the time limit would use no attempt.
 \treturn false, nil
-}"""
+}
+h.noteReturn()"""
 _ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail", "complete_many"})
 """Methods that end the grants which they are given."""
 _OF_LEASE: Final = ("held", "until")
@@ -349,6 +350,6 @@ class _Writer:
             )
             name += "Context"
             if service.name == "Task":
-                body.insert(0, _UNLESS_LOST)
+                body.insert(0, _BEFORE_RETURN)
         head = f"func {receiver} {name}({', '.join(['ctx context.Context', *parameters])}) {returns}"
         yield self._doc(name, text, fields) + _block(head, body)

@@ -24,6 +24,7 @@ IMPORTS: Final = (
     "java.util.Map",
     "java.util.Optional",
     "java.util.concurrent.CompletableFuture",
+    "java.util.concurrent.CompletionStage",
     "java.util.function.Consumer",
     "java.util.function.Function",
     "java.util.function.UnaryOperator",
@@ -89,27 +90,19 @@ BY_HAND: Final = {
  * {@code isValid} instead.
  */
 public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
-    while (true) {
-        try (var task = take(options)) {
-            try {
-                if (task.isValid()) worker.accept(task);
-            } catch (Throwable error) {
-                if (QuorateException.isByInterrupt(error)) Thread.currentThread().interrupt();
-                if (Thread.currentThread().isInterrupted()) throw error;
-                Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
-                try {
-                    task.fail(Option.retryIn(retryIn), Option.error(QuorateException.describe(error)));
-                } finally {
-                    if (error instanceof Error fatal) throw fatal;
-                }
-            }
-            if (Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
-            if (task.isValid()) task.complete();
-        } catch (OutcomeUnknownException | SessionLostException error) {
-            Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
-        }
-    }
+    work(retryIn, worker, new CompletableFuture<>(), options);
 }
+
+/**
+ * Like the other {@code work}, but returns once {@code stop} has ended in any way. The worker first finishes
+ * the task that it has.
+ */
+public void work(Duration retryIn, Consumer<Task<V>> worker, CompletionStage<?> stop, Option... options) {
+    new Working<>(() -> step().take(options), retryIn, worker).runUntil(stop);
+}
+""",
+    "Task": """\
+int valueHash() { return java.util.Arrays.hashCode(fields.one(Wire.TASK_VALUE, Codec.BYTES)); }
 """,
     "Membership": """\
 /**
@@ -263,6 +256,7 @@ class _Writer:
         def marked(part: str) -> str:
             part = html.escape(part, quote=False).replace("*/", "*&#47;").replace("@", "&#64;")
             part = re.sub(r"`+([^`]+)`+", code, part).replace("\\", "&#92;").replace("Fails with", "Throws")
+            part = re.sub(r"\binfinity\b|\bInfinite\b", "<code>Quorate.FOREVER</code>", part)
             return re.sub(
                 r"(?<=[\w,][ >])[A-Z]\w+",
                 lambda it: _exception(it[0]) if it[0] in self.errors else it[0],
@@ -522,6 +516,7 @@ class _Writer:
             "RESULT": self.messages["ClientServiceTransactResponse"].fields[0],
             "CONSUME_FROM": self.messages["LogServiceConsumeRequest"].fields[2],
             "ENTRY_INDEX": self.messages["LogEntry"].fields[0],
+            "TASK_VALUE": next(one for one in self.messages["Task"].fields if one.name == "value"),
         }
         for name, message in self.messages.items():
             if message.role == "session" or name == "HeldTarget":

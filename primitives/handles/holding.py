@@ -299,6 +299,10 @@ class Held(Taking):
     def _unconfirmed(self) -> None:
         """The lease was lost after the block, and before the cluster confirmed the release."""
 
+    def _outcome_of(self, error: BaseException) -> BaseException:
+        """Returns the error that leaves a block which has raised ``error``. Called in the block's thread."""
+        return error
+
     def _note_error(self, error: BaseException) -> None:
         """Gets the error of another thread's block, in that thread. Its own block sees only a stand-in."""
 
@@ -364,7 +368,10 @@ class Held(Taking):
                 await self._release_after_error(raised)
                 raise
             if error is not None:
-                await self._release_after_error(error)
+                outcome = self._outcome_of(error)
+                await self._release_after_error(outcome)
+                if outcome is not error:
+                    raise outcome from error
                 return False
             await self._release_after_success()
             return kind is not None

@@ -27,6 +27,7 @@ from quorate.primitives.types.map.handle_cached import CachedMap
 from quorate.primitives.types.read_write_lock.handle import ReadWriteHolder
 from quorate.primitives.types.semaphore.handle import PermitCounts, PermitHolder
 from quorate.primitives.types.work_queue.handle import TaskInfo, WorkLimits, WorkStats
+from quorate.primitives.types.work_queue.handle_failures import USUAL_PAUSE
 from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.position import Position
@@ -371,8 +372,8 @@ class Client(Openers, ClientBase):
         - ``session``, session id: its registrations in all groups.
         - ``session-end``, session id: stops renewing its leases, so everything it holds is released after its
           timeout. Returns the groups that knew it.
-        - ``primitive-info``, name, and a namespace unless it is the client's: type, id, configuration and
-          partitions; None if the name does not exist.
+        - ``primitive-info``, name, and a namespace unless it is the client's: type, id, configuration,
+          settings and partitions; None if the name does not exist.
 
         Raises ``Unavailable`` if the leader of a group cannot be reached, and ``ProtocolError`` for an
         invalid request.
@@ -3709,6 +3710,9 @@ class Task(Held, Generic[V]):
     another worker may have the task. To choose another pause, or to give the task up, call :meth:`fail`
     in the block.
 
+    Under asyncio, a block that awaits a cancelled helper has failed, unless the worker is cancelled too. Its
+    ``CancelledError`` is then also an ``Exception``, so the worker's usual handler catches it.
+
     Put a timeout inside the block, where it raises an error. Around the block it is a cancellation, so a task
     that always hangs would return to the head of the queue for ever.
 
@@ -3755,11 +3759,14 @@ class Task(Held, Generic[V]):
         """Removes the task from the queue. Returns False if the worker does not have it any more."""
         return self._call(timeout, "complete")
 
-    def fail(self, retry_in: float | None = 0.0, *, error: str = "", timeout: float | None = None) -> bool:
+    def fail(
+        self, retry_in: float | None = USUAL_PAUSE, *, error: str = "", timeout: float | None = None
+    ) -> bool:
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
         that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
 
-        From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``.
+        By default the first ten retries are immediate. Later ones wait a second, so that the tasks behind
+        it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``.
         """
         return self._call(timeout, "fail", retry_in, error=error)
 

@@ -22,7 +22,18 @@ from tests.languages.revoking import REASONS, REVOKED, below_intermediates, revo
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
 SCENARIOS = ROOT / "tests/languages/java/Scenarios.java"
-LONG_SCENARIOS = ("bulk", "cancels", "attempts", "namespaces", "interrupts", "keys", "consumers", "order")
+LONG_SCENARIOS = (
+    "bulk",
+    "cancels",
+    "attempts",
+    "namespaces",
+    "interrupts",
+    "keys",
+    "consumers",
+    "order",
+    "stops",
+    "listeners",
+)
 EXAMPLE = ROOT / "examples/java/src/main/java/LeaderElection.java"
 
 

@@ -32,10 +32,14 @@ from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.levels import LEVEL_OF_ERRORS
 from quorate.primitives.public import publish
 from quorate.primitives.types.work_queue.handle_failures import (
+    USUAL_PAUSE,
     Pauses,
+    cancellations,
     encode_error,
     errors_of,
+    fail_pause_ms,
     note_cancelled,
+    outcome_of,
     pauses,
     text_of,
 )
@@ -179,6 +183,9 @@ class Task(Held, Generic[V]):
     expires, the block continues, and :attr:`lost` is true after it: another worker may have the task. To
     choose another pause, or to give the task up, call :meth:`fail` in the block.
 
+    Under asyncio, a block that awaits a cancelled helper has failed, unless the worker is cancelled too. Its
+    ``CancelledError`` is then also an ``Exception``, so the worker's usual handler catches it.
+
     Put a timeout inside the block, where it raises an error. Around the block it is a cancellation, so a task
     that always hangs would return to the head of the queue for ever.
 
@@ -195,6 +202,7 @@ class Task(Held, Generic[V]):
     WHAT = "a task of"
 
     __slots__ = (
+        "_cancellations",
         "_ended",
         "_error",
         "_is_taken",
@@ -228,6 +236,7 @@ class Task(Held, Generic[V]):
         """Called once when the worker is done with the task."""
         self._error = ""
         """The error of its block in another thread."""
+        self._cancellations: Final = cancellations()
         self._is_taken = False
         """Whether the queue has said that this worker does not have the task any more."""
         self.id: Final[int] = id
@@ -258,12 +267,13 @@ class Task(Held, Generic[V]):
         """Removes the task from the queue. Returns False if the worker does not have it any more."""
         return await self._finish(Op.COMPLETE)
 
-    async def fail(self, retry_in: float | None = 0.0, *, error: str = "") -> bool:
+    async def fail(self, retry_in: float | None = USUAL_PAUSE, *, error: str = "") -> bool:
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
         that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
 
-        From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``."""
-        return await self._finish(Op.FAIL, *self._failure(_retry_ms(retry_in), error))
+        By default the first ten retries are immediate. Later ones wait a second, so that the tasks behind
+        it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``."""
+        return await self._finish(Op.FAIL, *self._failure(fail_pause_ms(retry_in, self.attempt), error))
 
     def _failure(self, retry_ms: int | None, error: str) -> list[Any]:
         """The last arguments of FAIL. An older cluster would refuse the text, and leave the task assigned."""
@@ -309,6 +319,9 @@ class Task(Held, Generic[V]):
 
     def _unconfirmed(self) -> None:
         raise SessionLost(f"the lease was lost before task {self.id} was completed: it may run again")
+
+    def _outcome_of(self, error: BaseException) -> BaseException:
+        return outcome_of(error, self._cancellations)
 
     def _note_error(self, error: BaseException) -> None:
         self._error = text_of(error)
@@ -793,10 +806,6 @@ def _limit_ms(limit: float | None) -> int:
     if limit == 0:
         raise ValueError("limit is above 0 seconds, or None")
     return 0 if limit is None else to_ms(limit, "limit")
-
-
-def _retry_ms(retry_in: float | None) -> int | None:
-    return None if retry_in is None else to_ms(retry_in, "retry_in")
 
 
 def _check_limit(number: int, what: str, least: int) -> int:

@@ -1,9 +1,11 @@
-"""Attempts that do not succeed: the pauses after them, their errors, and a warning about cancelled ones."""
+"""Attempts that do not succeed: the pauses after them, their errors, and what a cancellation means."""
 
 from __future__ import annotations
 
+import sys
 from collections import OrderedDict
 from collections.abc import Hashable
+from functools import cache
 from traceback import format_exception_only
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
@@ -17,11 +19,22 @@ from quorate.primitives.wire.durations import to_ms
 from quorate.primitives.wire.pages import decode_series
 from quorate.primitives.wire.together import shown_name
 
+USUAL_PAUSE: Final = float("0")  # A literal could be the same object as a caller's.
+"""The default of ``Task.fail``. Its identity tells it from an explicit 0."""
+_IMMEDIATE_RETRIES: Final = 10
+_LATER_PAUSE_MS: Final = 1000
 _WARNED_AT: Final = frozenset(3 * 10**power for power in range(9))
 """The numbers of a task's cancelled blocks at which a client warns. A shutdown cancels only one."""
 _COUNTED_MAX: Final = 4096
 _cancelled: Final[WeakKeyDictionary[ClientPort, OrderedDict[Hashable, int]]] = WeakKeyDictionary()
 """These numbers for each client's last tasks. A worker may open a new handle for each task."""
+
+
+def fail_pause_ms(retry_in: float | None, attempt: int) -> int | None:
+    """The pause after ``Task.fail``. Without one, a task that always fails would block its queue."""
+    if retry_in is USUAL_PAUSE:
+        return 0 if attempt <= _IMMEDIATE_RETRIES else _LATER_PAUSE_MS
+    return None if retry_in is None else to_ms(retry_in, "retry_in")
 
 
 class Pauses(NamedTuple):
@@ -82,6 +95,38 @@ async def errors_of(
                 texts = [(text or b"").decode(errors="replace") for text in decode_series(answer.result)]
                 errors.update(zip(ids, texts, strict=True))
     return errors
+
+
+def cancellations() -> tuple[int, int]:
+    """Returns the id of the running asyncio task and its number of requests to cancel, or zeros."""
+    asyncio = sys.modules.get("asyncio")
+    try:
+        task = None if asyncio is None else asyncio.current_task()
+    except RuntimeError:  # This thread runs no event loop of asyncio.
+        task = None
+    return (0, 0) if task is None else (id(task), task.cancelling())
+
+
+def outcome_of(error: BaseException, taken: tuple[int, int]) -> BaseException:
+    """Turns a CancelledError into a failure, unless the worker itself is being cancelled.
+
+    ``taken`` has the :func:`cancellations` from when the worker got its task. Those requests do not count:
+    before Python 3.13, a task group that fails leaves one behind."""
+    asyncio = sys.modules.get("asyncio")
+    is_cancelled = asyncio is not None and isinstance(error, asyncio.CancelledError)
+    if not is_cancelled or isinstance(error, Exception):
+        return error
+    task, requests = cancellations()
+    if requests > (taken[1] if task == taken[0] else 0):
+        return error
+    return _stray_cancellation()("the block awaited something that was cancelled, such as a helper task")
+
+
+@cache
+def _stray_cancellation() -> type[Exception]:
+    """A worker's ``except Exception`` must catch it, and so must the handlers of CancelledError. The class is
+    made late, since programs on trio never import asyncio."""
+    return type("StrayCancellation", (sys.modules["asyncio"].CancelledError, Exception), {})
 
 
 def note_cancelled(port: ClientPort, ref: Reference, id: int) -> None:

@@ -96,6 +96,8 @@ type link struct {
 	closed chan struct{}
 	latest atomic.Pointer[attempt]
 	lostAt time.Time // When the latest session ended.
+
+	returns returns
 }
 
 // attempt is a session, or why there is none.

@@ -172,6 +172,47 @@ func TestAPanicAndATimeLimitUseAnAttempt(t *testing.T) {
 	same(t, must(jobs.Take(ctx)).Attempt, 3)
 }
 
+func TestAStoppedWorkerCompletesOrReturnsItsTaskAndUsesNoAttempt(t *testing.T) {
+	ctx, c := connect(t, Config{})
+	jobs := WorkQueueOf[int](c, "served", WithAttempts(1))
+	must(jobs.SubmitMany(ctx, []int{1, 2, 3}))
+	for _, outcome := range []error{context.Canceled, nil} {
+		running, stop := context.WithCancel(ctx)
+		is(t, jobs.Serve(running, func(ctx context.Context, task *Task[int]) error {
+			same(t, []int64{task.ID, task.Attempt}, []int64{1, 1})
+			stop()
+			<-ctx.Done()
+			return outcome
+		}), nil)
+		stop()
+	}
+	same(t, must(jobs.Stats(ctx)), WorkStats{Ready: 2, Submitted: 3, Completed: 1})
+}
+
+func TestAHandlerMayFinishItsOwnTask(t *testing.T) {
+	ctx, c := connect(t, Config{})
+	c = c.Together("handled")
+	jobs, done := WorkQueueOf[int](c, "jobs"), c.Counter("done")
+	must(jobs.Submit(ctx, 1))
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	is(t, jobs.Serve(running, func(ctx context.Context, task *Task[int]) error {
+		defer stop()
+		is(t, c.Transact(ctx, task.Step().Complete(), done.Step().Increment()), nil)
+		same(t, must(done.Get(ctx)), 1)
+		return nil
+	}), nil)
+	same(t, must(jobs.Stats(ctx)).Completed, 1)
+}
+
+func TestAWorkersPausesDoubleUpToAMinute(t *testing.T) {
+	for attempt, want := range map[int64]time.Duration{1: time.Second, 3: 4 * time.Second, 999: time.Minute} {
+		same(t, pauseAfter(attempt, time.Second), want)
+		same(t, pauseAfter(attempt, 0), 0)
+		same(t, pauseAfter(attempt, Forever), Forever)
+	}
+}
+
 func TestATaskOutlastsABadValueAndATransactionThatIsNotApplied(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	c = c.Together("work")

@@ -179,7 +179,7 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 
 // Map: entries by key, shared by all clients.
 //
-// Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are nothing, bool,
+// Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are null, bool,
 // int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time zone, at most 1 MiB
 // encoded and 16 deep. Anything else fails with [ErrInvalidArgument], or [ErrTooLarge], before it is sent.
 //
@@ -433,7 +433,7 @@ func (h MapSteps[K, V]) SetTTL(key K, ttl time.Duration) *Step[bool] {
 	return s
 }
 
-// SetTTL lets the entry expire ttl seconds from now, or never with nothing, and keeps its value. Returns
+// SetTTL lets the entry expire ttl seconds from now, or never with [Forever], and keeps its value. Returns
 // false if there is no entry.
 //
 // The entry gets a new revision, watches report a Put, and an entry of a session no longer ends with it.
@@ -1158,10 +1158,10 @@ func (h *Grant) ReleaseContext(ctx context.Context) (bool, error) {
 
 // Value is one value, shared by all clients. It is unset until first written.
 //
-// The value is nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a
-// time zone, at most 1 MiB encoded and 16 deep. Anything else fails with [ErrInvalidArgument], or
-// [ErrTooLarge], before it is sent. Dicts keep the order of their keys. Where values are compared, 1, 1.0 and
-// true differ, and the order of keys does not matter. A value that is unset reads as nothing.
+// The value is null, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
+// zone, at most 1 MiB encoded and 16 deep. Anything else fails with [ErrInvalidArgument], or [ErrTooLarge],
+// before it is sent. Dicts keep the order of their keys. Where values are compared, 1, 1.0 and true differ,
+// and the order of keys does not matter. A value that is unset reads as nothing.
 //
 // Other clients may store bytes that are not a valid value. Get and GetAndSet then raise [ErrUnreadable].
 // Entry and watches return it in place of the value. It can be set again and unset like any other.
@@ -1283,8 +1283,8 @@ func (h ValueSteps[V]) CompareAndSet(old V, new V, options ...Option) *Step[bool
 	return s
 }
 
-// CompareAndSet sets the value to new if it is old, where nothing also means unset. Returns whether it did.
-// Both values together may have 1 MiB encoded. To compare by revision, see Replace.
+// CompareAndSet sets the value to new if it is old, where null also means unset. Returns whether it did. Both
+// values together may have 1 MiB encoded. To compare by revision, see Replace.
 //
 // It finds an equal value in any stored form, such as a dict in another order. If the cluster finds other
 // bytes, that can take two more round trips.
@@ -1654,7 +1654,7 @@ func (h QueueSteps[V]) Configure(capacity int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+// Configure changes the capacity for all clients; 0: no limit. Elements beyond it stay.
 //
 // Handles that name this value or an earlier one keep working. Needs feature level 13.
 func (h Queue[V]) Configure(ctx context.Context, capacity int64) error {
@@ -1911,7 +1911,7 @@ func (h Election[V]) Leadership(ctx context.Context, options ...Option) (Leaders
 
 var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe", lists: true}
 
-// Observe yields the current leadership and then every change of it. Leader is nothing while there is no
+// Observe yields the current leadership and then every change of it. Leader is absent while there is no
 // leader. Fails with what watches do. Unlike a watch, it ends if a wait for its next item is cancelled.
 func (h Election[V]) Observe(ctx context.Context) iter.Seq2[Leadership[V], error] {
 	s := newStep(&h.handle, &methodElection_Observe, nil, getLeadership[V])
@@ -2274,9 +2274,9 @@ func (h List[V]) Clear(ctx context.Context) error {
 
 var methodList_Slice = method{path: "/quorate.v1.ListService/Slice", reads: true, lists: true, options: []parameter{{"WithStart", 2, "int"}, {"WithStop", 3, "int"}, {"WithRead", 4, "ReadLevel"}}}
 
-// Slice iterates over the elements from WithStart up to but not including WithStop (nothing: to the end).
-// Both count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If other clients
-// insert or remove elements meanwhile, some elements may come twice or not at all.
+// Slice iterates over the elements from WithStart up to but not including WithStop (absent: to the end). Both
+// count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If other clients insert or
+// remove elements meanwhile, some elements may come twice or not at all.
 //
 // Options: [WithStart], [WithStop], [WithRead].
 func (h List[V]) Slice(ctx context.Context, options ...Option) iter.Seq2[V, error] {
@@ -2500,8 +2500,8 @@ func (h WorkQueueSteps[V]) Configure(attempts int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each
-// task from its next failure on. Dead letters stay until you Retry them.
+// Configure changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
+// next failure on. Dead letters stay until you Retry them.
 //
 // Handles that name this value or an earlier one keep working. Needs feature level 13.
 func (h WorkQueue[V]) Configure(ctx context.Context, attempts int64) error {
@@ -2516,7 +2516,7 @@ func (h WorkQueueSteps[V]) SetLimits(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// SetLimits limits what all workers together get from now on, and replaces the previous limits. nothing: no
+// SetLimits limits what all workers together get from now on, and replaces the previous limits. Absent: no
 // limit.
 //
 // - WithRate tasks start in WithPer seconds, at even intervals. Each attempt counts. After a pause, WithBurst
@@ -2749,9 +2749,10 @@ func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
 }
 
 // Fail ends this attempt. The task is tried again after WithRetryIn seconds. It becomes a dead letter if that
-// is nothing, or if it has no attempts left. Returns false if the worker does not have it any more.
+// is [Forever], or if it has no attempts left. Returns false if the worker does not have it any more.
 //
-// From feature level 13 on, a dead letter keeps the first 500 bytes of WithError.
+// By default the first ten retries are immediate. Later ones wait a second, so that the tasks behind it get
+// their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of WithError.
 //
 // Options: [WithRetryIn] ([Forever]: never), [WithError].
 func (h *Task[V]) Fail(ctx context.Context, options ...Option) (bool, error) {
@@ -2768,7 +2769,7 @@ func (h TaskSteps[V]) Extend(limit time.Duration) *Step[bool] {
 	return s
 }
 
-// Extend sets a new timeout, from now; nothing: no timeout. Returns false if the worker does not have the
+// Extend sets a new timeout, from now; [Forever]: no timeout. Returns false if the worker does not have the
 // task any more.
 func (h *Task[V]) Extend(ctx context.Context, limit time.Duration) (bool, error) {
 	return h.Step().Extend(limit).run(ctx)
@@ -2794,6 +2795,7 @@ func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
 	if h.isLost() { // A release just before the time limit would use no attempt.
 		return false, nil
 	}
+	h.noteReturn()
 	return h.Step().Release().run(ctx)
 }
 
@@ -3596,7 +3598,7 @@ func (h CounterMap[K]) Items(ctx context.Context, options ...Option) iter.Seq2[P
 var methodCounterMap_MostCommon = method{path: "/quorate.v1.CounterMapService/MostCommon", reads: true, lists: true, options: []parameter{{"WithLimit", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
 // MostCommon iterates over keys and numbers, the highest number first, and ends after WithLimit entries
-// (nothing: all). It reads only what it returns, and a page of each partition.
+// (absent: all). It reads only what it returns, and a page of each partition.
 //
 // Each page is read atomically. An entry whose number changes meanwhile may come twice or not at all.
 //
@@ -4489,7 +4491,7 @@ func (h SortedMap[K, V]) Append(ctx context.Context, prefix K, value V, options 
 
 var methodSortedMap_Range = method{path: "/quorate.v1.SortedMapService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
-// Range iterates over keys and values from WithStart to before WithEnd, in order. nothing is no bound.
+// Range iterates over keys and values from WithStart to before WithEnd, in order. Absent is no bound.
 // WithLimit is the most entries to return. WithReverse begins with the last one.
 //
 // Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; Pages shows them with their
@@ -4793,7 +4795,7 @@ func (h SortedMapSteps[K, V]) SetTTL(key K, ttl time.Duration) *Step[bool] {
 	return s
 }
 
-// SetTTL lets the entry expire ttl seconds from now, or never with nothing, and keeps its value. Returns
+// SetTTL lets the entry expire ttl seconds from now, or never with [Forever], and keeps its value. Returns
 // false if there is no entry.
 //
 // The entry gets a new revision, watches report a Put, and an entry of a session no longer ends with it.
@@ -5258,7 +5260,7 @@ func (h SortedSet[K]) Append(ctx context.Context, prefix K, options ...Option) (
 
 var methodSortedSet_Range = method{path: "/quorate.v1.SortedSetService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
-// Range iterates over the elements from WithStart to before WithEnd, in order. nothing is no bound. WithLimit
+// Range iterates over the elements from WithStart to before WithEnd, in order. Absent is no bound. WithLimit
 // is the most elements to return. WithReverse begins with the last one.
 //
 // Elements are read in pages of up to 1,000, each atomically; Pages shows them with their positions. An
@@ -6123,7 +6125,7 @@ var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, op
 // too slowly, [ErrCompacted] if the cluster is restored from a backup, and [ErrDeleted] if the log is
 // deleted, at the latest when it is written again.
 //
-// WithFrom nothing: only with entries that are appended after the loop has begun, which may be later than
+// Without WithFrom: only with entries that are appended after the loop has begun, which may be later than
 // this call.
 //
 // Options: [WithFrom].
@@ -6245,7 +6247,7 @@ func (h LogSteps[V]) Retain(options ...Option) *Step[struct{}] {
 }
 
 // Retain sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-// age; nothing: no limit. The first entries are removed when one of these is exceeded. Size and age may be
+// age; absent: no limit. The first entries are removed when one of these is exceeded. Size and age may be
 // exceeded by 3 % for a while, and the last entry is never too large.
 //
 // Options: [WithEntries], [WithSize], [WithAge] ([Forever]: never).
@@ -6502,7 +6504,7 @@ func (h TreeSteps[V]) Create(path string, options ...Option) OptionalStep[string
 
 // Create creates a node and returns its path, or nothing if it exists.
 //
-// - WithRecursive also creates the nodes above it that are missing, with the value nothing. Otherwise
+// - WithRecursive also creates the nodes above it that are missing, with the value null. Otherwise
 // [ErrNoParent] is raised if the node above does not exist.
 //
 // - WithSession: the node ends with this client's session. The call fails with [ErrSessionLost] if the lease
@@ -6913,7 +6915,7 @@ func (h KV[K, V]) Transact(ctx context.Context, checks []Check[K, V], then []KVS
 
 var methodKv_Range = method{path: "/quorate.v1.KvService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithRevision", 4, "int"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
 
-// Range iterates over keys and values from WithStart to before WithEnd, in order. nothing is no bound.
+// Range iterates over keys and values from WithStart to before WithEnd, in order. Absent is no bound.
 // WithLimit is the most entries to return. WithReverse begins with the last one.
 //
 // All entries are shown as they were at one revision: WithRevision, or that of the first answer. They are
@@ -7066,7 +7068,7 @@ func (h KVSteps[K, V]) KeepHistory(seconds time.Duration) *Step[struct{}] {
 }
 
 // KeepHistory sets for how many seconds earlier revisions are kept. The key space then compacts itself, a
-// little later. nothing: only Compact removes revisions.
+// little later. With [Forever]: only Compact removes revisions.
 func (h KV[K, V]) KeepHistory(ctx context.Context, seconds time.Duration) error {
 	return h.Step().KeepHistory(seconds).do(ctx)
 }
@@ -7387,7 +7389,7 @@ func (h Etcd) Transact(ctx context.Context, checks []EtcdCheck, then []EtcdStep,
 var methodEtcd_Range = method{path: "/quorate.v1.EtcdService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "bytes"}, {"WithEnd", 3, "bytes"}, {"WithPrefix", 4, "bytes"}, {"WithRevision", 5, "int"}, {"WithLimit", 6, "int"}, {"WithReverse", 7, "bool"}, {"WithRead", 8, "ReadLevel"}}}
 
 // Range iterates over the entries from WithStart to before WithEnd, or over those whose keys begin with
-// WithPrefix, in order. nothing is no bound. WithLimit is the most entries to return. WithReverse begins with
+// WithPrefix, in order. Absent is no bound. WithLimit is the most entries to return. WithReverse begins with
 // the last one.
 //
 // All entries are shown as they were at one revision: WithRevision, or that of the first answer. They are

@@ -195,10 +195,10 @@ type Entry[V any] struct {
 	// The revision of the change that created the entry.
 	Created int64
 
-	// When the entry expires, in the group's log time in ms; nothing: never.
+	// When the entry expires, in the group's log time in ms; absent: never.
 	Expires *int64
 
-	// The number of the session that the entry ends with; nothing: it is not bound to a session.
+	// The number of the session that the entry ends with; absent: it is not bound to a session.
 	Session *int64
 }
 
@@ -593,7 +593,7 @@ func getTerm(m field, to **Term) {
 
 // Leadership is the leader of an election, and the candidates who wait.
 type Leadership[V any] struct {
-	// nothing if there is no leader.
+	// Absent if there is no leader.
 	Leader *Candidate[V]
 
 	// The leader's fencing token, which grows with each leader; 0 if there is no leader.
@@ -804,7 +804,7 @@ func getTask[V any](m field, to **Task[V]) {
 
 // WorkLimits is the limits of a work queue; see SetLimits.
 type WorkLimits struct {
-	// This many tasks start in WithPer seconds; nothing: any number.
+	// This many tasks start in WithPer seconds; absent: any number.
 	Rate *int64
 
 	Per *time.Duration
@@ -812,7 +812,7 @@ type WorkLimits struct {
 	// This many may start together after a pause.
 	Burst *int64
 
-	// Workers have at most this many tasks at once; nothing: any number.
+	// Workers have at most this many tasks at once; absent: any number.
 	Running *int64
 }
 
@@ -1341,7 +1341,7 @@ type Reply[K comparable, V any] struct {
 	// The id of the member that acknowledged it.
 	ID K
 
-	// The member's reply, nothing unless it gave one.
+	// The member's reply, null unless it gave one.
 	Value V
 }
 
@@ -1619,7 +1619,7 @@ type LogInfo struct {
 
 	MaxBytes *int64
 
-	// The retention limits, see Retain; nothing: no limit.
+	// The retention limits, see Retain; absent: no limit.
 	MaxAge *time.Duration
 }
 
@@ -2085,10 +2085,10 @@ func getKeyKvEntryPage[K comparable, V any](m field, it *KeyKVEntryPage[K, V]) {
 
 // LeaseInfo: how long a lease lasts.
 type LeaseInfo struct {
-	// Its time to live. nothing: it ends with a client's session.
+	// Its time to live. Absent: it ends with a client's session.
 	TTL *time.Duration
 
-	// Seconds until it ends, unless it is renewed before, counted at the last write to the Raft group. nothing
+	// Seconds until it ends, unless it is renewed before, counted at the last write to the Raft group. Absent
 	// without a time to live.
 	Left *time.Duration
 }
@@ -2112,7 +2112,7 @@ type KVHistory struct {
 	// The present revision.
 	Latest int64
 
-	// For how long revisions are kept; nothing: until Compact.
+	// For how long revisions are kept; absent: until Compact.
 	Seconds *time.Duration
 }
 
@@ -2131,10 +2131,10 @@ func getKvHistory(m field, it *KVHistory) {
 
 // KeyRange:
 type KeyRange[K comparable] struct {
-	// The first key of the range; nothing: it begins with the first of all.
+	// The first key of the range; absent: it begins with the first of all.
 	Start *K
 
-	// The range ends before this key; nothing: with the last of all.
+	// The range ends before this key; absent: with the last of all.
 	End *K
 }
 

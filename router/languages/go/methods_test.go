@@ -30,7 +30,7 @@ func sample(ctx context.Context, of reflect.Type) reflect.Value {
 func callAll(t *testing.T, h reflect.Value, called *sync.Map) {
 	for m, function := range h.Methods() {
 		name := regexp.MustCompile(`quorate\.(\w+)`).FindStringSubmatch(h.Type().String())[1] + "." + m.Name
-		if slices.Contains([]string{"Step", "Compute", "Work", "Messages", "Err"}, m.Name) {
+		if slices.Contains([]string{"Step", "Compute", "Work", "Serve", "Messages", "Err"}, m.Name) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // Some wait for ever.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc"
 )
@@ -172,44 +171,6 @@ func (s *Step[T]) deliver(f *feed, data []byte, err error, yield func(T, error) 
 	}
 	if err != io.EOF {
 		yield(*new(T), err)
-	}
-}
-
-// Work takes one task after another, with the options of [WorkQueue.Take]. The body of the loop completes
-// or fails each; one that it leaves open is released, or failed if the body panics. The loop ends with the
-// first error, except that it outlasts the loss of a session.
-func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Task[V], error] {
-	return func(yield func(*Task[V], error) bool) {
-		for more := true; more; {
-			task, err := h.Take(ctx, options...)
-			if err == nil {
-				func() {
-					hasReturned := false
-					defer func() { // If these calls fail, the service releases it after a timeout.
-						reason, panicked := "the worker called runtime.Goexit", recover()
-						if panicked != nil {
-							reason = fmt.Sprint("panic: ", panicked)
-						}
-						if !hasReturned && task.Valid() { // Or one task could crash workers for ever.
-							task.briefly(func(ctx context.Context) (bool, error) {
-								return task.Fail(ctx, WithError(reason))
-							})
-						}
-						task.Release()
-						if panicked != nil {
-							panic(panicked) // The stack still has the frames of the first panic.
-						}
-					}()
-					more = yield(task, nil)
-					hasReturned = true
-				}()
-			} else if errors.Is(err, ErrSessionLost) || errors.Is(err, ErrOutcomeUnknown) {
-				pause(ctx, 100*time.Millisecond) // The queue hands out again what that session took.
-			} else {
-				yield(nil, err)
-				return
-			}
-		}
 	}
 }
 

@@ -15,6 +15,7 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
+import java.util.logging.Logger;
 import java.util.stream.LongStream;
 import java.util.stream.Stream;
 import quorate.*;
@@ -115,6 +116,38 @@ public class Scenarios {
             }
         }
         assert jobs.take().attempt() == 3;
+    }
+
+    static void stops() {
+        var jobs = client.workQueue("stopped", Integer.class);
+        jobs.submitMany(List.of(1, 2));
+        var stop = new CompletableFuture<Void>();
+        jobs.work(Duration.ZERO, task -> stop.complete(null), stop);
+        assert jobs.stats().completed() == 1 && jobs.stats().ready() == 1;
+        var later = new CompletableFuture<Void>();
+        var idle = CompletableFuture.runAsync(() -> jobs.work(Duration.ZERO, task -> {}, later));
+        while (jobs.stats().waiting() == 0) assert !idle.isDone();
+        later.complete(null);
+        idle.join();
+        assert jobs.stats().completed() == 2 && jobs.stats().waiting() == 0;
+    }
+
+    static void listeners() {
+        var logged = new CompletableFuture<Throwable>();
+        var logger = Logger.getLogger("quorate");
+        logger.setFilter(record -> record.getThrown() instanceof UnreadableException
+            && logged.complete(record.getThrown()));
+        var numbers = client.map("listened", String.class, Long.class);
+        numbers.put("a", 1L);
+        var skipped = new CompletableFuture<UnreadableException>();
+        var heard = new CompletableFuture<Long>();
+        var strict = numbers.watch().listen(event -> {});
+        numbers.watch().listen(event -> heard.complete(event.value()), skipped::complete);
+        client.map("listened", String.class, String.class).put("a", "two");
+        numbers.put("a", 3L);
+        assert fails(UnreadableException.class, strict::join) == logged.join();
+        assert heard.join() == 3 && skipped.isDone();
+        logger.setFilter(null);
     }
 
     static void interrupts() {

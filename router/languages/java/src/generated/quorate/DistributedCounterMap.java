@@ -211,7 +211,7 @@ public final class DistributedCounterMap<K> {
 
     /**
      * Iterates over keys and numbers, the highest number first, and ends after <code>limit</code> entries
-     * (nothing: all). It reads only what it returns, and a page of each partition.
+     * (absent: all). It reads only what it returns, and a page of each partition.
      *
      * <p>Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
      * all.

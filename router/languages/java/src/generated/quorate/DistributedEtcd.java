@@ -107,7 +107,7 @@ public final class DistributedEtcd {
 
     /**
      * Iterates over the entries from <code>start</code> to before <code>end</code>, or over those whose
-     * keys begin with <code>prefix</code>, in order. nothing is no bound. <code>limit</code> is the most
+     * keys begin with <code>prefix</code>, in order. Absent is no bound. <code>limit</code> is the most
      * entries to return. <code>reverse</code> begins with the last one.
      *
      * <p>All entries are shown as they were at one revision: <code>revision</code>, or that of the first

@@ -149,7 +149,7 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. nothing
+     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. Absent
      * is no bound. <code>limit</code> is the most entries to return. <code>reverse</code> begins with the
      * last one.
      *
@@ -304,9 +304,9 @@ public final class DistributedKv<K, V> {
 
     /**
      * Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-     * later. nothing: only <code>compact</code> removes revisions.
+     * later. With <code>Quorate.FOREVER</code>: only <code>compact</code> removes revisions.
      *
-     * @param seconds Infinite: never.
+     * @param seconds <code>Quorate.FOREVER</code>: never.
      *
      * @param options <code>timeout</code>
      */
@@ -539,9 +539,9 @@ public final class DistributedKv<K, V> {
 
         /**
          * Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-         * later. nothing: only <code>compact</code> removes revisions.
+         * later. With <code>Quorate.FOREVER</code>: only <code>compact</code> removes revisions.
          *
-         * @param seconds Infinite: never.
+         * @param seconds <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */
@@ -805,9 +805,9 @@ public final class DistributedKv<K, V> {
 
         /**
          * Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-         * later. nothing: only <code>compact</code> removes revisions.
+         * later. With <code>Quorate.FOREVER</code>: only <code>compact</code> removes revisions.
          *
-         * @param seconds Infinite: never.
+         * @param seconds <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */

@@ -128,7 +128,7 @@ public final class DistributedList<V> {
 
     /**
      * Iterates over the elements from <code>start</code> up to but not including <code>stop</code>
-     * (nothing: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read
+     * (absent: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read
      * atomically. If other clients insert or remove elements meanwhile, some elements may come twice or
      * not at all.
      *

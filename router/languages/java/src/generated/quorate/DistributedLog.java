@@ -81,7 +81,7 @@ public final class DistributedLog<V> {
      * if it reads too slowly, CompactedException if the cluster is restored from a backup, and
      * DeletedException if the log is deleted, at the latest when it is written again.
      *
-     * <p><code>from</code> nothing: only with entries that are appended after the loop has begun, which
+     * <p>Without <code>from</code>: only with entries that are appended after the loop has begun, which
      * may be later than this call.
      *
      * @param options <code>from</code> (Long), <code>timeout</code>
@@ -175,8 +175,8 @@ public final class DistributedLog<V> {
 
     /**
      * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-     * age in seconds; nothing: no limit. The first entries are removed when one of these is exceeded.
-     * Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
+     * age in seconds; absent: no limit. The first entries are removed when one of these is exceeded. Size
+     * and age may be exceeded by 3 % for a while, and the last entry is never too large.
      *
      * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
      * <code>timeout</code>
@@ -342,8 +342,8 @@ public final class DistributedLog<V> {
 
         /**
          * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-         * age in seconds; nothing: no limit. The first entries are removed when one of these is exceeded.
-         * Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
+         * age in seconds; absent: no limit. The first entries are removed when one of these is exceeded. Size
+         * and age may be exceeded by 3 % for a while, and the last entry is never too large.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -518,8 +518,8 @@ public final class DistributedLog<V> {
 
         /**
          * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-         * age in seconds; nothing: no limit. The first entries are removed when one of these is exceeded.
-         * Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
+         * age in seconds; absent: no limit. The first entries are removed when one of these is exceeded. Size
+         * and age may be exceeded by 3 % for a while, and the last entry is never too large.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>

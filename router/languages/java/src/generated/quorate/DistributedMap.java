@@ -12,7 +12,7 @@ import java.util.function.UnaryOperator;
  * Entries by key, shared by all clients.
  *
  * <p>Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are
- * nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
+ * null, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
  * zone, at most 1 MiB encoded and 16 deep. Anything else fails with InvalidArgumentException, or
  * TooLargeException, before it is sent.
  *
@@ -186,8 +186,8 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
-     * nothing if there is no entry.
+     * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
+     * with a session; nothing if there is no entry.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -196,13 +196,13 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
-     * value. Returns false if there is no entry.
+     * Lets the entry expire <code>ttl</code> seconds from now, or never with
+     * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
      *
      * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
      * longer ends with it.
      *
-     * @param ttl Infinite: never.
+     * @param ttl <code>Quorate.FOREVER</code>: never.
      *
      * @param options <code>timeout</code>
      */
@@ -546,8 +546,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
-         * nothing if there is no entry.
+         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
+         * with a session; nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -556,13 +556,13 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
-         * value. Returns false if there is no entry.
+         * Lets the entry expire <code>ttl</code> seconds from now, or never with
+         * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
          * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
          * longer ends with it.
          *
-         * @param ttl Infinite: never.
+         * @param ttl <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */
@@ -883,8 +883,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
-         * nothing if there is no entry.
+         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
+         * with a session; nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -897,13 +897,13 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
-         * value. Returns false if there is no entry.
+         * Lets the entry expire <code>ttl</code> seconds from now, or never with
+         * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
          * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
          * longer ends with it.
          *
-         * @param ttl Infinite: never.
+         * @param ttl <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */

@@ -37,7 +37,7 @@ public final class DistributedQueue<V> {
     }
 
     /**
-     * Changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+     * Changes the capacity for all clients; 0: no limit. Elements beyond it stay.
      *
      * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
      *
@@ -194,7 +194,7 @@ public final class DistributedQueue<V> {
         private Async() {}
 
         /**
-         * Changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+         * Changes the capacity for all clients; 0: no limit. Elements beyond it stay.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *
@@ -323,7 +323,7 @@ public final class DistributedQueue<V> {
         private Steps() {}
 
         /**
-         * Changes the capacity for all clients; 0 or nothing: no limit. Elements beyond it stay.
+         * Changes the capacity for all clients; 0: no limit. Elements beyond it stay.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *

@@ -138,7 +138,7 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. nothing
+     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. Absent
      * is no bound. <code>limit</code> is the most entries to return. <code>reverse</code> begins with the
      * last one.
      *
@@ -362,8 +362,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
-     * nothing if there is no entry.
+     * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
+     * with a session; nothing if there is no entry.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -372,13 +372,13 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
-     * value. Returns false if there is no entry.
+     * Lets the entry expire <code>ttl</code> seconds from now, or never with
+     * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
      *
      * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
      * longer ends with it.
      *
-     * @param ttl Infinite: never.
+     * @param ttl <code>Quorate.FOREVER</code>: never.
      *
      * @param options <code>timeout</code>
      */
@@ -803,8 +803,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
-         * nothing if there is no entry.
+         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
+         * with a session; nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -813,13 +813,13 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
-         * value. Returns false if there is no entry.
+         * Lets the entry expire <code>ttl</code> seconds from now, or never with
+         * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
          * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
          * longer ends with it.
          *
-         * @param ttl Infinite: never.
+         * @param ttl <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */
@@ -1299,8 +1299,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
-         * nothing if there is no entry.
+         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
+         * with a session; nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1313,13 +1313,13 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
-         * value. Returns false if there is no entry.
+         * Lets the entry expire <code>ttl</code> seconds from now, or never with
+         * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
          * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
          * longer ends with it.
          *
-         * @param ttl Infinite: never.
+         * @param ttl <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */

@@ -111,7 +111,7 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Iterates over the elements from <code>start</code> to before <code>end</code>, in order. nothing is
+     * Iterates over the elements from <code>start</code> to before <code>end</code>, in order. Absent is
      * no bound. <code>limit</code> is the most elements to return. <code>reverse</code> begins with the
      * last one.
      *

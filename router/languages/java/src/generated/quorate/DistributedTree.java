@@ -36,8 +36,8 @@ public final class DistributedTree<V> {
     /**
      * Creates a node and returns its path, or nothing if it exists.
      *
-     * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value
-     * nothing. Otherwise NoParentException is raised if the node above does not exist.
+     * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value null.
+     * Otherwise NoParentException is raised if the node above does not exist.
      *
      * <p>- <code>session</code>: the node ends with this client's session. The call fails with
      * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
@@ -230,8 +230,8 @@ public final class DistributedTree<V> {
         /**
          * Creates a node and returns its path, or nothing if it exists.
          *
-         * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value
-         * nothing. Otherwise NoParentException is raised if the node above does not exist.
+         * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value null.
+         * Otherwise NoParentException is raised if the node above does not exist.
          *
          * <p>- <code>session</code>: the node ends with this client's session. The call fails with
          * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
@@ -379,8 +379,8 @@ public final class DistributedTree<V> {
         /**
          * Creates a node and returns its path, or nothing if it exists.
          *
-         * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value
-         * nothing. Otherwise NoParentException is raised if the node above does not exist.
+         * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value null.
+         * Otherwise NoParentException is raised if the node above does not exist.
          *
          * <p>- <code>session</code>: the node ends with this client's session. The call fails with
          * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.

@@ -9,8 +9,8 @@ import java.util.function.UnaryOperator;
 /**
  * One value, shared by all clients. It is unset until first written.
  *
- * <p>The value is nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or
- * datetime with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
+ * <p>The value is null, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime
+ * with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
  * InvalidArgumentException, or TooLargeException, before it is sent. Dicts keep the order of their
  * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
  * value that is unset reads as nothing.
@@ -84,7 +84,7 @@ public final class DistributedValue<V> {
     }
 
     /**
-     * Sets the value to <code>updated</code> if it is <code>old</code>, where nothing also means unset.
+     * Sets the value to <code>updated</code> if it is <code>old</code>, where null also means unset.
      * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
      * <code>replace</code>.
      *
@@ -233,7 +233,7 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Sets the value to <code>updated</code> if it is <code>old</code>, where nothing also means unset.
+         * Sets the value to <code>updated</code> if it is <code>old</code>, where null also means unset.
          * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
          * <code>replace</code>.
          *
@@ -370,7 +370,7 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Sets the value to <code>updated</code> if it is <code>old</code>, where nothing also means unset.
+         * Sets the value to <code>updated</code> if it is <code>old</code>, where null also means unset.
          * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
          * <code>replace</code>.
          *

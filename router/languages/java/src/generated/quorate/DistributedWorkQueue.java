@@ -6,6 +6,7 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.function.Consumer;
 
 /**
@@ -120,8 +121,8 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each task
-     * from its next failure on. Dead letters stay until you <code>retry</code> them.
+     * Changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
+     * next failure on. Dead letters stay until you <code>retry</code> them.
      *
      * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
      *
@@ -132,7 +133,7 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Limits what all workers together get from now on, and replaces the previous limits. nothing: no
+     * Limits what all workers together get from now on, and replaces the previous limits. Absent: no
      * limit.
      *
      * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
@@ -307,26 +308,15 @@ public final class DistributedWorkQueue<V> {
      * {@code isValid} instead.
      */
     public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
-        while (true) {
-            try (var task = take(options)) {
-                try {
-                    if (task.isValid()) worker.accept(task);
-                } catch (Throwable error) {
-                    if (QuorateException.isByInterrupt(error)) Thread.currentThread().interrupt();
-                    if (Thread.currentThread().isInterrupted()) throw error;
-                    Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
-                    try {
-                        task.fail(Option.retryIn(retryIn), Option.error(QuorateException.describe(error)));
-                    } finally {
-                        if (error instanceof Error fatal) throw fatal;
-                    }
-                }
-                if (Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
-                if (task.isValid()) task.complete();
-            } catch (OutcomeUnknownException | SessionLostException error) {
-                Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
-            }
-        }
+        work(retryIn, worker, new CompletableFuture<>(), options);
+    }
+
+    /**
+     * Like the other {@code work}, but returns once {@code stop} has ended in any way. The worker first finishes
+     * the task that it has.
+     */
+    public void work(Duration retryIn, Consumer<Task<V>> worker, CompletionStage<?> stop, Option... options) {
+        new Working<>(() -> step().take(options), retryIn, worker).runUntil(stop);
     }
 
     /**
@@ -418,8 +408,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each task
-         * from its next failure on. Dead letters stay until you <code>retry</code> them.
+         * Changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
+         * next failure on. Dead letters stay until you <code>retry</code> them.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *
@@ -430,7 +420,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the previous limits. nothing: no
+         * Limits what all workers together get from now on, and replaces the previous limits. Absent: no
          * limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
@@ -664,8 +654,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Changes how often a task may fail, for all clients; 0 or nothing: no limit. It applies to each task
-         * from its next failure on. Dead letters stay until you <code>retry</code> them.
+         * Changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
+         * next failure on. Dead letters stay until you <code>retry</code> them.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *
@@ -678,7 +668,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the previous limits. nothing: no
+         * Limits what all workers together get from now on, and replaces the previous limits. Absent: no
          * limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt

@@ -10,10 +10,10 @@ package quorate;
  *
  * @param created The revision of the change that created the entry.
  *
- * @param expires When the entry expires, in the group's log time in ms; nothing: never. Null if
+ * @param expires When the entry expires, in the group's log time in ms; absent: never. Null if
  * absent.
  *
- * @param session The number of the session that the entry ends with; nothing: it is not bound to a
+ * @param session The number of the session that the entry ends with; absent: it is not bound to a
  * session. Null if absent.
  */
 public record Entry<V>(

@@ -4,9 +4,9 @@ package quorate;
 /**
  * The message <code>KeyRange</code>.
  *
- * @param start The first key of the range; nothing: it begins with the first of all. Null if absent.
+ * @param start The first key of the range; absent: it begins with the first of all. Null if absent.
  *
- * @param end The range ends before this key; nothing: with the last of all. Null if absent.
+ * @param end The range ends before this key; absent: with the last of all. Null if absent.
  */
 public record KeyRange<K>(
     K start,

@@ -10,8 +10,7 @@ import java.time.Duration;
  *
  * @param latest The present revision.
  *
- * @param seconds For how long revisions are kept; nothing: until <code>compact</code>. Null if
- * absent.
+ * @param seconds For how long revisions are kept; absent: until <code>compact</code>. Null if absent.
  */
 public record KvHistory(
     long oldest,

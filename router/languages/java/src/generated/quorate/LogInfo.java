@@ -16,7 +16,7 @@ import java.time.Duration;
  *
  * @param maxBytes  Null if absent.
  *
- * @param maxAge The retention limits, see <code>retain</code>; nothing: no limit. Null if absent.
+ * @param maxAge The retention limits, see <code>retain</code>; absent: no limit. Null if absent.
  */
 public record LogInfo(
     long first,

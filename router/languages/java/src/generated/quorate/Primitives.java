@@ -40,7 +40,7 @@ public class Primitives {
      * Entries by key, shared by all clients.
      *
      * <p>Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are
-     * nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
+     * null, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
      * zone, at most 1 MiB encoded and 16 deep. Anything else fails with InvalidArgumentException, or
      * TooLargeException, before it is sent.
      *
@@ -99,7 +99,7 @@ public class Primitives {
      * Entries by key, shared by all clients.
      *
      * <p>Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are
-     * nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
+     * null, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
      * zone, at most 1 MiB encoded and 16 deep. Anything else fails with InvalidArgumentException, or
      * TooLargeException, before it is sent.
      *
@@ -204,8 +204,8 @@ public class Primitives {
     /**
      * One value, shared by all clients. It is unset until first written.
      *
-     * <p>The value is nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or
-     * datetime with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
+     * <p>The value is null, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime
+     * with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
      * InvalidArgumentException, or TooLargeException, before it is sent. Dicts keep the order of their
      * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
      * value that is unset reads as nothing.
@@ -238,8 +238,8 @@ public class Primitives {
     /**
      * One value, shared by all clients. It is unset until first written.
      *
-     * <p>The value is nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or
-     * datetime with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
+     * <p>The value is null, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime
+     * with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
      * InvalidArgumentException, or TooLargeException, before it is sent. Dicts keep the order of their
      * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
      * value that is unset reads as nothing.

@@ -71,10 +71,12 @@ public final class Task<V> extends Held {
 
     /**
      * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
-     * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
-     * it any more.
+     * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
+     * worker does not have it any more.
      *
-     * <p>From feature level 13 on, a dead letter keeps the first 500 bytes of <code>error</code>.
+     * <p>By default the first ten retries are immediate. Later ones wait a second, so that the tasks
+     * behind it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
+     * <code>error</code>.
      *
      * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
      */
@@ -83,10 +85,10 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * Sets a new timeout, in seconds from now; nothing: no timeout. Returns false if the worker does not
-     * have the task any more.
+     * Sets a new timeout, in seconds from now; <code>Quorate.FOREVER</code>: no timeout. Returns false if
+     * the worker does not have the task any more.
      *
-     * @param limit Infinite: never.
+     * @param limit <code>Quorate.FOREVER</code>: never.
      *
      * @param options <code>timeout</code>
      */
@@ -104,6 +106,8 @@ public final class Task<V> extends Held {
     public boolean release(Option... options) {
         return step().release(options).bounded().call();
     }
+
+    int valueHash() { return java.util.Arrays.hashCode(fields.one(Wire.TASK_VALUE, Codec.BYTES)); }
 
     /**
      * The same calls, with futures for their results.
@@ -129,10 +133,12 @@ public final class Task<V> extends Held {
 
         /**
          * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
-         * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
-         * it any more.
+         * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
+         * worker does not have it any more.
          *
-         * <p>From feature level 13 on, a dead letter keeps the first 500 bytes of <code>error</code>.
+         * <p>By default the first ten retries are immediate. Later ones wait a second, so that the tasks
+         * behind it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
+         * <code>error</code>.
          *
          * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */
@@ -141,10 +147,10 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Sets a new timeout, in seconds from now; nothing: no timeout. Returns false if the worker does not
-         * have the task any more.
+         * Sets a new timeout, in seconds from now; <code>Quorate.FOREVER</code>: no timeout. Returns false if
+         * the worker does not have the task any more.
          *
-         * @param limit Infinite: never.
+         * @param limit <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */
@@ -191,10 +197,12 @@ public final class Task<V> extends Held {
 
         /**
          * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
-         * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
-         * it any more.
+         * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
+         * worker does not have it any more.
          *
-         * <p>From feature level 13 on, a dead letter keeps the first 500 bytes of <code>error</code>.
+         * <p>By default the first ten retries are immediate. Later ones wait a second, so that the tasks
+         * behind it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
+         * <code>error</code>.
          *
          * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */
@@ -208,10 +216,10 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Sets a new timeout, in seconds from now; nothing: no timeout. Returns false if the worker does not
-         * have the task any more.
+         * Sets a new timeout, in seconds from now; <code>Quorate.FOREVER</code>: no timeout. Returns false if
+         * the worker does not have the task any more.
          *
-         * @param limit Infinite: never.
+         * @param limit <code>Quorate.FOREVER</code>: never.
          *
          * @param options <code>timeout</code>
          */

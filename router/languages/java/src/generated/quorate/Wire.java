@@ -12,6 +12,7 @@ final class Wire {
     static final int RESULT = 1;
     static final int CONSUME_FROM = 3;
     static final int ENTRY_INDEX = 1;
+    static final int TASK_VALUE = 7;
     static final int HELD_TARGET_SESSION = 1;
     static final int HELD_TARGET_HELD = 2;
     static final int ERROR_KIND = 1;

@@ -11,6 +11,8 @@ import java.util.Optional;
 import java.util.Spliterator;
 import java.util.Spliterators;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -186,11 +188,25 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
 
     /**
      * Passes each item to the listener, in order, as a {@link Quorate.Builder#executor callback}. The future
-     * ends with the items, or with the first error. Cancelling it closes the cursor.
+     * ends with the items, or with the first error, which is also logged. Cancelling it closes the cursor.
      */
     public final CompletableFuture<Void> listen(Consumer<? super T> listener) {
+        return listen(listener, Listening::rethrow);
+    }
+
+    /** Like the other {@code listen}, but goes on after an item that does not fit its type. */
+    public final CompletableFuture<Void> listen(
+            Consumer<? super T> listener, Consumer<? super UnreadableException> onUnreadable) {
         boolean isNested = Threads.isInCallback();
-        return new Listening<>(this, task -> request.link.threads.callBack(task, isNested), listener).start();
+        Executor executor = task -> request.link.threads.callBack(task, isNested);
+        var future = new Listening<>(this, executor, listener, onUnreadable).start();
+        future.whenComplete((none, error) -> { // Few programs look at the future.
+            if (error instanceof CompletionException && !(error.getCause() instanceof ClientClosedException)) {
+                var text = "a listener of " + request.path + " has ended";
+                Link.LOG.log(System.Logger.Level.ERROR, text, error.getCause());
+            }
+        });
+        return future;
     }
 
     /** Ends the iteration. Any thread may call it. */

@@ -79,7 +79,8 @@ public abstract class Held implements AutoCloseable {
 
     /**
      * Releases it, unless the program has ended it already. Waits for at most the session's timeout, after
-     * which the release goes on in the background. A task that is not completed goes back to its queue.
+     * which the release goes on in the background. A task that is not completed goes back to its queue,
+     * and uses no attempt. The client logs a warning if that keeps happening to one task.
      */
     @Override
     public final void close() {
@@ -87,6 +88,7 @@ public abstract class Held implements AutoCloseable {
             // A release just before a task's time limit would use no attempt.
             if (isEnded || this instanceof Task && isLost()) return;
         }
+        if (this instanceof Task<?> task) session.link.returns.note(task);
         try {
             release();
         } catch (CancelledException | OutcomeUnknownException | SessionLostException error) {

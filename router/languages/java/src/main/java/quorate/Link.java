@@ -26,6 +26,7 @@ final class Link {
     final ScheduledExecutorService loop;
     final Order order;
     final List<Consumer<Quorate.State>> listeners = new CopyOnWriteArrayList<>();
+    final Returns returns = new Returns();
     final Values values;
     final Duration timeout;
     final Fields greeting;

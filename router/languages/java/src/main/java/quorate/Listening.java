@@ -18,11 +18,20 @@ final class Listening<T> {
     private final Cursor<T> cursor;
     private final Executor executor;
     private final Consumer<? super T> listener;
+    private final Consumer<? super UnreadableException> onUnreadable;
     /** Null until the first run, which may be late. */
     private Long deadline;
     private volatile Future<?> timer;
 
     Listening(Cursor<T> cursor, Executor executor, Consumer<? super T> listener) {
+        this(cursor, executor, listener, Listening::rethrow);
+    }
+
+    static void rethrow(UnreadableException error) { throw error; }
+
+    Listening(Cursor<T> cursor, Executor executor, Consumer<? super T> listener,
+            Consumer<? super UnreadableException> onUnreadable) {
+        this.onUnreadable = onUnreadable;
         this.cursor = cursor;
         this.executor = executor;
         this.listener = listener;
@@ -49,7 +58,7 @@ final class Listening<T> {
                     executor.execute(this::run);
                     return;
                 }
-                listener.accept(cursor.next());
+                deliver();
                 cursor.inWork.clear(); // It is done, although another thread may ask for the next one.
                 deadline = Clock.deadline(cursor.request.timeout);
             }
@@ -59,6 +68,17 @@ final class Listening<T> {
         } catch (Throwable error) { // Other languages of the JVM throw checked exceptions from a listener.
             future.completeExceptionally(new CompletionException(error));
         }
+    }
+
+    private void deliver() {
+        T item;
+        try {
+            item = cursor.next();
+        } catch (UnreadableException error) {
+            onUnreadable.accept(error);
+            return;
+        }
+        listener.accept(item);
     }
 
     private void pause(int seen) {

@@ -3,6 +3,7 @@ package quorate;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** A call that is not made yet, for {@link Quorate#transact}. A handle's {@code step()} makes them. */
@@ -23,11 +24,15 @@ public final class Step<T> {
         return this;
     }
 
-    T call() {
+    T call() { return call(started -> {}); }
+
+    /** {@code onStart} gets the call, so that another thread can give it up. */
+    T call(Consumer<Call> onStart) {
         var call = new Call(this);
         if (Thread.currentThread().isInterrupted() && !call.outlives) throw QuorateException.interrupted();
         try {
-            call.start().outcome.get();
+            onStart.accept(call.start());
+            call.outcome.get();
         } catch (InterruptedException error) {
             call.giveUp(QuorateException.interrupted());
         } catch (ExecutionException error) {

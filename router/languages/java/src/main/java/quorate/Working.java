@@ -1,0 +1,71 @@
+package quorate;
+
+import java.time.Duration;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+
+/** The loop of {@link DistributedWorkQueue#work}. */
+final class Working<V> {
+    private final Supplier<Step<Task<V>>> take;
+    private final Duration retryIn;
+    private final Consumer<Task<V>> worker;
+    private volatile boolean isStopped;
+    /** The latest call for a task. */
+    private volatile Call taking;
+
+    Working(Supplier<Step<Task<V>>> take, Duration retryIn, Consumer<Task<V>> worker) {
+        this.take = take;
+        this.retryIn = retryIn;
+        this.worker = worker;
+    }
+
+    void runUntil(CompletionStage<?> stop) {
+        stop.whenComplete((result, error) -> {
+            isStopped = true;
+            withdraw();
+        });
+        while (!isStopped) {
+            try (var task = next()) {
+                if (task != null) finish(task);
+            } catch (OutcomeUnknownException | SessionLostException error) {
+                Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
+            }
+        }
+    }
+
+    private void withdraw() {
+        var call = taking;
+        if (call != null) call.giveUp(new CancelledException("the worker was stopped", Retry.SAFE));
+    }
+
+    /** Returns null if the worker is stopped first. */
+    private Task<V> next() {
+        try {
+            return take.get().call(call -> {
+                taking = call;
+                if (isStopped) withdraw();
+            });
+        } catch (CancelledException error) {
+            if (isStopped) return null;
+            throw error;
+        }
+    }
+
+    private void finish(Task<V> task) {
+        try {
+            if (task.isValid()) worker.accept(task);
+        } catch (Throwable error) {
+            if (QuorateException.isByInterrupt(error)) Thread.currentThread().interrupt();
+            if (Thread.currentThread().isInterrupted()) throw error;
+            Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
+            try {
+                task.fail(Option.retryIn(retryIn), Option.error(QuorateException.describe(error)));
+            } finally {
+                if (error instanceof Error fatal) throw fatal;
+            }
+        }
+        if (Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
+        if (task.isValid()) task.complete();
+    }
+}
