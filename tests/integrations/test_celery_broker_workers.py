@@ -113,7 +113,10 @@ def test_each_pool_runs_tasks_obeys_commands_and_ends_with_all_acknowledged(
     tasks = app.tasks
     assert results([tasks["add"].delay(number, 1) for number in range(20)]) == list(range(1, 21))
     chain = tasks["add"].s(1, 2) | tasks["add"].s(3)
-    assert results([chain.delay(), tasks["again"].delay()]) == [6, "third time"]
+    # One at a time. A wait for a chain polls rpc://, which keeps only each task's last state, and the RETRY
+    # of one run may arrive after the SUCCESS of the next.
+    assert results([chain.delay()]) == [6]
+    assert results([tasks["again"].delay()]) == ["third time"]
     due = time.time() + 0.3
     assert tasks["now"].apply_async(countdown=0.3).get(timeout=GUARD_S) >= due
     with pytest.raises(TaskRevokedError):
