@@ -272,6 +272,15 @@ def test_a_message_keeps_its_place_if_it_is_no_task_or_has_a_limit(
     assert rest(connection) == ["first", "second"]
 
 
+def test_a_limit_that_only_the_queue_has_still_makes_a_dead_letter(connect: Connect, jobs: Any) -> None:
+    connection = connect()
+    send(connection, "bad", "good", headers={"task": "name", "id": "id"})
+    jobs.configure(attempts=TURNS_MAX + 2)
+    for _ in range(TURNS_MAX + 2):
+        get(connection).requeue()
+    assert rest(connection) == ["good"] and jobs.stats().dead == 1
+
+
 @pytest.mark.parametrize("is_applied", [False, True], ids=["refused", "answer lost"])
 def test_a_task_whose_move_fails_is_neither_lost_nor_doubled(
     connect: Connect, monkeypatch: pytest.MonkeyPatch, is_applied: bool

@@ -100,6 +100,9 @@ class Publisher:
             options = envelope.options(self._topology.route("", queue).queues.get(queue))
             if options["ttl"] is not None:  # Its time to live would begin again.
                 return False
+            found = self._client.admin("primitive-info", self._topology.name_of(queue), timeout=timeout)
+            if found is None or found["settings"]["attempts"]:  # Its attempts would count from 1 again.
+                return False
             submit = step(delivery.queue.submit, {**delivery.value, REDELIVERED: True}, **options)
             _, number = self._client.transact(step(delivery.task.complete), submit, timeout=timeout)
         except QuorateError as error:
