@@ -18,7 +18,7 @@ from quorate.primitives.wire.records import U64
 VALUES_MAX: Final = 16
 """The values that the row keeps."""
 _KEY: Final = b"settings"
-"""In table 0, where these types have only one other row."""
+"""In table 0, beside the state of these types."""
 
 
 def describe(number: Number, doc: str) -> Operation:

@@ -1503,7 +1503,9 @@ class WorkQueue(Handle, Generic[V]):
     along with changes outside the cluster, and reject lower tokens for the same task there.
 
     Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
-    were submitted. A task that is returned takes its old place.
+    were submitted. A task that is returned takes its old place. From feature level 14 on, one that keeps
+    failing goes behind the ready tasks of its priority: after its third attempt, when its pause or its
+    timeout ends, and after its tenth lost worker.
 
     ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
     that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.

@@ -5,7 +5,7 @@
 A state machine has tables with lengths, a timer with its owner in the key, and a Unix time. It has skipped a
 version. Another one has tables that release 1.0 has mixed up. Of three transactions across groups, one is
 finished, one has a decision row and a reservation, and one has only a reservation. A backup has died in its
-pause.
+pause. A task has given way.
 """
 
 from __future__ import annotations
@@ -100,6 +100,11 @@ def fill(data: Path) -> None:
         wait_until(lambda: quorate("cluster", "upgrade", url=url).returncode == 0)
         client.machine("till", kind="Till").call("open")
         client.machine("till", kind="Till:3").call("note", unix_ms())
+        jobs = client.work_queue("jobs")
+        jobs.submit_many(["bad", "good"])
+        for _ in range(3):
+            jobs.take().fail(0.001)
+            wait_until(lambda: jobs.stats().ready == 2)
         trio.run(_transact, url)
 
 
@@ -121,6 +126,7 @@ def check(url: str) -> None:
         assert 0 <= late_ms < 10_000, "a replayed command has the time of its entry"
         assert now_ms >= before_ms
         assert client.machine("damaged").ask("show")[:2] == [{"b": 5}, 1]
+        assert [task.value for task in client.work_queue("jobs").take_many(2)] == ["good", "bad"]
     trio.run(_check_transactions, url)
 
 

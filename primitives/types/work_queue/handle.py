@@ -67,6 +67,8 @@ _CHECK_SECONDS: Final = 0.25
 """A worker without a free place looks through its tasks for lost ones at most this often."""
 _ASK_SECONDS: Final = (0.05, 2.0)
 """The first and the longest wait for a place after which it asks the queue about a task."""
+_STUCK_SECONDS: Final = 30.0
+"""A worker warns once if it has waited this long for tasks that are in no block."""
 STATES: Final = ("ready", "delayed", "assigned", "dead")
 """By number; see ``machine_tasks.TaskState``."""
 
@@ -363,7 +365,7 @@ class Work(Items[Task[V]]):
     stays its own until it is finished.
     """
 
-    __slots__ = ("_asking", "_check_at", "_freed", "_n", "_take", "_tasks")
+    __slots__ = ("_asking", "_check_at", "_freed", "_has_warned", "_n", "_take", "_tasks")
 
     MAY_WAIT: Final = False  # Blocking clients take no task in advance: no other worker would get it.
     ITEMS_AHEAD: Final = 1  # So at most one task is on its way to a thread. Programs may read this.
@@ -378,12 +380,13 @@ class Work(Items[Task[V]]):
         self._asking = 0
         """The number of calls that wait for a task. Each has a place, too."""
         self._check_at = -math.inf
+        self._has_warned = False
         self._freed: anyio.Event | None = None
         """For the calls that wait until the worker may have another task."""
 
     async def _next(self) -> Task[V]:
         """Waits until the worker has fewer than ``n`` tasks, then for the next task."""
-        pause, longest = _ASK_SECONDS
+        (pause, longest), waited = _ASK_SECONDS, 0.0
         while self._asking + len(self._tasks) >= self._n:
             if anyio.current_time() >= self._check_at:
                 self._drop_forfeited()
@@ -393,8 +396,10 @@ class Work(Items[Task[V]]):
             with anyio.move_on_after(pause) as quiet:
                 await self._freed.wait()
             if quiet.cancelled_caught:
-                pause = min(2 * pause, longest)
+                pause, waited = min(2 * pause, longest), waited + pause
                 await self._verify_one()
+                if waited > _STUCK_SECONDS:
+                    self._warn_if_stuck()
         self._asking += 1
         try:
             task = await self._taken()
@@ -421,6 +426,17 @@ class Work(Items[Task[V]]):
             self._tasks[task] = self._tasks.pop(task)
             with suppress(QuorateError):  # If the error lasts, the lease ends, or the next take raises it.
                 await task._verify()
+
+    def _warn_if_stuck(self) -> None:
+        """It cannot fail the tasks, since another part of the program may be working on them."""
+        if not self._has_warned and len(self._tasks) == self._n:
+            self._has_warned = all(task._is_unattended for task in self._tasks)
+            if self._has_warned:
+                task = next(iter(self._tasks))
+                task._port._warn(
+                    f"a worker gets no further task until it finishes {task!r}, which is in no block. If an"
+                    " error or `continue` has skipped the block, enter it first in the loop"
+                )
 
     async def _taken(self) -> Task[V]:
         while True:
@@ -458,7 +474,9 @@ class WorkQueue(WatchedHandle, Generic[V]):
     along with changes outside the cluster, and reject lower tokens for the same task there.
 
     Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
-    were submitted. A task that is returned takes its old place.
+    were submitted. A task that is returned takes its old place. From feature level 14 on, one that keeps
+    failing goes behind the ready tasks of its priority: after its third attempt, when its pause or its
+    timeout ends, and after its tenth lost worker.
 
     ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
     that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.

@@ -387,7 +387,8 @@ def _shown(view: View, id: int, task: TaskRow) -> bytes:
     if task.state == TaskState.DEAD and tasks.attempts_max(view) >= 0:
         lost = tasks.losses(view, id, task)
         due_ms = lost if lost >= LOST_MAX else 0
-    head = INFO.pack(revision, task.rank, task.attempts, task.state, due_ms, task.session)
+    session = task.session if task.state == TaskState.ASSIGNED else 0
+    head = INFO.pack(revision, task.rank, task.attempts, task.state, due_ms, session)
     return head + tasks.value_of(view, task)
 
 
@@ -689,12 +690,8 @@ class WorkQueueMachine(Machine):
         else:
             (id,) = U64.unpack_from(payload, len(DUE))
             task = find(ctx, state, id)
-            if task is None:  # It is cleared.
-                return
-            if task.state == TaskState.ASSIGNED:
-                serve(ctx, tasks.fail(ctx, state, id, task, 0))
-            else:
-                serve(ctx, tasks.make_ready(ctx, tasks.leave(ctx, state, id, task), id, task))
+            if task is not None:  # Otherwise it is cleared.
+                serve(ctx, tasks.time_out(ctx, state, id, task))
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Returns a slice of the session's tasks, and removes a slice of its waiting workers."""

@@ -4,6 +4,9 @@ A task has an id, which only grows, and a row with its state; its value is that 
 it. A task is ready, delayed, assigned to a worker, or dead. Ready tasks have a row in the order in which
 workers get them, by priority and then by id, and no scan passes over the others.
 
+A task that keeps failing *gives way*: it returns behind the last id of that moment, instead of at its own. A
+pause alone would not do, since two slow tasks can take turns for ever.
+
 The limits of a queue and the end of a task follow the other fields of their rows only if they are set. So
 queues without them have the rows that levels below 7 write.
 """
@@ -15,7 +18,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.levels import LEVEL_OF_LOSSES
+from quorate.primitives.levels import LEVEL_OF_GIVING_WAY, LEVEL_OF_LOSSES
 from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.line import Line
 from quorate.primitives.replicated.machine import Context, Result, View
@@ -36,9 +39,10 @@ from quorate.primitives.wire.records import U64
 SLICE_SERVED: Final = 50
 """Workers that one command gives tasks to."""
 LOST_MAX: Final = 10
-"""A task is dead after this many lost attempts, if its queue limits attempts: it may be what ends its
-workers.
-"""
+"""A task is dead after this many lost attempts: it may be what ends its workers. If its queue does not limit
+attempts, it gives way instead."""
+TURNS_MAX: Final = 3
+"""After this many attempts, a task gives way when its pause or its timeout ends."""
 SLICE_ROWS: Final = 150
 """Cleared tasks that one slice removes."""
 
@@ -63,10 +67,13 @@ SEVERAL: Final = b"\xff"
 """Begins an answer with a series of assigned tasks. No task's id begins with this byte."""
 
 _STATE_TABLE: Final = 0
+_BEHIND: Final = b"behind"
+"""In that table: the highest id behind which a task has given way."""
 TASKS: Final = 1
 """Id, 8 bytes → :class:`TaskRow`."""
 _READY: Final = 2
-"""The lowest valid id at that time, rank and id, 8 bytes each → nothing."""
+"""The lowest valid id at that time, rank and id, 8 bytes each → nothing. A task that has given way has the id
+that it is behind in that place, followed by the revision of that moment and its own id."""
 HELD: Final = 3
 """Session and id of an assigned task, 8 bytes each → nothing."""
 DEAD: Final = 4
@@ -90,7 +97,7 @@ PACED: Final = b"\x03"
 
 
 class State(NamedTuple):
-    """The one row of ``_STATE_TABLE``."""
+    """The main row of ``_STATE_TABLE``."""
 
     cleared: int = 0
     """Tasks up to this id are cleared."""
@@ -125,7 +132,8 @@ class TaskRow(NamedTuple):
     state: int = TaskState.READY
     session: int = 0
     token: int = 0
-    """Session and token of the assignment."""
+    """Session and token of the assignment. A ready task that has given way has the id that it is behind, and
+    the revision of that moment."""
     timer: bytes = NO_TIMER
     """The handle of the timer that ends the delay, the assignment or the time to live."""
     end_ms: int = 0
@@ -176,9 +184,15 @@ def value_of(view: View, task: TaskRow) -> bytes:
 # --- Changes of a task's state. Each returns the new state of the queue, which the caller saves. ----------
 
 
-def make_ready(ctx: Context, state: State, id: int, task: TaskRow) -> State:
-    """Puts a task, which is in no state, at its place among the ready ones. Removes it if its time to
-    live is over."""
+def _place(state: State, id: int, task: TaskRow) -> bytes:
+    """The key of a ready task in ``_READY``."""
+    if not task.token:
+        return _PLACE.pack(state.cleared, task.rank, id)
+    return _PLACE.pack(state.cleared, task.rank, task.session) + U64.pack(task.token) + U64.pack(id)
+
+
+def make_ready(ctx: Context, state: State, id: int, task: TaskRow, *, gives_way: bool = False) -> State:
+    """Puts a task, which is in no state, among the ready ones. Removes it if its time to live is over."""
     timer = NO_TIMER
     if task.end_ms:
         if ctx.log_time_ms >= task.end_ms:
@@ -186,10 +200,15 @@ def make_ready(ctx: Context, state: State, id: int, task: TaskRow) -> State:
             _erase(ctx, id, task, EventKind.EXPIRED)
             return state
         timer = ctx.arm(task.end_ms, DUE + U64.pack(id))
-    put(ctx, id, task._replace(state=TaskState.READY, session=0, token=0, timer=timer))
-    ctx.table(_READY).put(_PLACE.pack(state.cleared, task.rank, id), b"")
-    if (task.rank, id) < (state.rank, state.id):
-        return state._replace(ready=state.ready + 1, rank=task.rank, id=id)
+    behind = revision = 0
+    if gives_way and state.ready and ctx.level >= LEVEL_OF_GIVING_WAY:
+        behind, revision = state.last, ctx.revision
+        ctx.table(_STATE_TABLE).put(_BEHIND, U64.pack(behind))
+    task = task._replace(state=TaskState.READY, session=behind, token=revision, timer=timer)
+    put(ctx, id, task)
+    ctx.table(_READY).put(_place(state, id, task), b"")
+    if (task.rank, behind or id) < (state.rank, state.id):
+        return state._replace(ready=state.ready + 1, rank=task.rank, id=behind or id)
     return state._replace(ready=state.ready + 1)
 
 
@@ -209,7 +228,7 @@ def leave(ctx: Context, state: State, id: int, task: TaskRow) -> State:
     if task.timer != NO_TIMER:
         ctx.disarm(task.timer)
     if task.state == TaskState.READY:
-        ctx.table(_READY).delete(_PLACE.pack(state.cleared, task.rank, id))
+        ctx.table(_READY).delete(_place(state, id, task))
         return state._replace(ready=state.ready - 1)
     if task.state == TaskState.DELAYED:
         return state._replace(delayed=state.delayed - 1)
@@ -262,15 +281,30 @@ def fail(
     """Ends an attempt: the task is ready after the delay. It is dead if that is None, or if it has no
     attempts left."""
     state = leave(ctx, state, id, task)
-    if delay_ms is None or 0 <= attempts_max(ctx) <= task.attempts - losses(ctx, id, task):
+    if delay_ms is None or _is_spent(ctx, id, task):
         return bury(ctx, state, id, task, error)
     ctx.emit(RETURNED, U64.pack(id))
     return delay(ctx, state, id, task, delay_ms)
 
 
+def _is_spent(view: View, id: int, task: TaskRow) -> bool:
+    """Whether a task whose attempt has failed has none left."""
+    return 0 <= attempts_max(view) <= task.attempts - losses(view, id, task)
+
+
+def time_out(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+    """Ends a task's delay, its time to live, or its attempt, which then has failed."""
+    state = leave(ctx, state, id, task)
+    if task.state == TaskState.ASSIGNED:
+        if _is_spent(ctx, id, task):
+            return bury(ctx, state, id, task)
+        ctx.emit(RETURNED, U64.pack(id))
+    return make_ready(ctx, state, id, task, gives_way=task.attempts >= TURNS_MAX)
+
+
 def lose(ctx: Context, state: State, id: int, task: TaskRow) -> State:
-    """Ends an attempt whose worker's session has ended: the task is ready again. It is dead if it has lost
-    too many workers."""
+    """Ends an attempt whose worker's session has ended: the task is ready again. If it has lost too many
+    workers, it is dead or gives way."""
     if ctx.level < LEVEL_OF_LOSSES:
         return fail(ctx, state, id, task, 0)
     lost = losses(ctx, id, task) + 1
@@ -279,7 +313,7 @@ def lose(ctx: Context, state: State, id: int, task: TaskRow) -> State:
     if lost >= LOST_MAX and attempts_max(ctx) >= 0:
         return bury(ctx, state, id, task)
     ctx.emit(RETURNED, U64.pack(id))
-    return make_ready(ctx, state, id, task)
+    return make_ready(ctx, state, id, task, gives_way=lost >= LOST_MAX)
 
 
 def bury(ctx: Context, state: State, id: int, task: TaskRow, error: bytes = b"") -> State:
@@ -323,7 +357,8 @@ def _assign_first(ctx: Context, state: State, session: int, limit_ms: int) -> tu
         if found is None:
             raise InvariantViolation(f"a work queue lacks {state.ready} ready tasks that it counts")
         place = found[0]
-    _, order, id = _PLACE.unpack(place)
+    _, order, at = _PLACE.unpack_from(place)
+    (id,) = U64.unpack_from(place, len(place) - U64.size)
     task = find(ctx, state, id)
     if task is None:
         raise InvariantViolation(f"the ready task {id} has no row")
@@ -335,7 +370,9 @@ def _assign_first(ctx: Context, state: State, session: int, limit_ms: int) -> tu
     attempt, token = task.attempts + 1, ctx.revision
     assigned = TaskRow(task.event_id, order, attempt, TaskState.ASSIGNED, session, token, timer, task.end_ms)
     put(ctx, id, assigned)
-    state = state._replace(ready=state.ready - 1, assigned=state.assigned + 1, rank=order, id=id + 1)
+    if at > int.from_bytes(ctx.table(_STATE_TABLE).get(_BEHIND) or b"", "big"):  # No task is behind this id.
+        at += 1
+    state = state._replace(ready=state.ready - 1, assigned=state.assigned + 1, rank=order, id=at)
     return state, TASK.pack(id, token, attempt, order) + value_of(ctx, task)
 
 

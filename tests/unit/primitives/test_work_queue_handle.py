@@ -204,9 +204,12 @@ async def test_a_lost_task_that_is_never_finished_frees_its_place(
             assert (await anext(tasks)).token > skipped.token
     assert skipped.is_done, "it keeps no lease alive"
     await skipped.complete()
+    warnings: list[str] = []
+    monkeypatch.setattr(LocalPort, "_warn", lambda _, text: warnings.append(text))
     with trio.move_on_after(60):
         await anext(tasks)
         pytest.fail("one task has freed two places")
+    assert len(warnings) == 1 and "which is in no block" in warnings[0]
 
 
 async def test_a_block_keeps_its_place_beyond_the_timeout(

@@ -144,7 +144,7 @@ def test_a_task_is_dead_only_after_many_lost_workers(attempts: int | None) -> No
     assert INFO.unpack_from(one.ask(QueryOp.GET, 1).result)[4] == 0, "not because of lost workers"
     for id in 1, 2:
         assert one.do(last, Op.REMOVE, id).code == Code.OK
-    assert one.rows() == 1
+    assert one.rows() == (1 if is_dead else 2), "the queue remembers that a task has given way"
 
 
 def test_below_level_5_a_lost_attempt_counts_as_a_failed_one() -> None:

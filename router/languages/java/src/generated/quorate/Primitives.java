@@ -494,7 +494,9 @@ public class Primitives {
      * reject lower tokens for the same task there.
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
-     * order in which they were submitted. A task that is returned takes its old place.
+     * order in which they were submitted. A task that is returned takes its old place. From feature level
+     * 14 on, one that keeps failing goes behind the ready tasks of its priority: after its third attempt,
+     * when its pause or its timeout ends, and after its tenth lost worker.
      *
      * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
@@ -535,7 +537,9 @@ public class Primitives {
      * reject lower tokens for the same task there.
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
-     * order in which they were submitted. A task that is returned takes its old place.
+     * order in which they were submitted. A task that is returned takes its old place. From feature level
+     * 14 on, one that keeps failing goes behind the ready tasks of its priority: after its third attempt,
+     * when its pause or its timeout ends, and after its tenth lost worker.
      *
      * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
