@@ -103,3 +103,10 @@ def test_waiting_for_keys_outlasts_the_deletion_of_their_map(client: Client) -> 
     assert gone.result(60) == {"a": None}
     results.put("b", 2)
     assert awaited.result(60) == {"b": 2}
+
+
+def test_the_error_that_ends_a_listener_is_logged(client, caplog):
+    entries = client.map("logged listener")
+    entries.put("k", 1)
+    error = client.submit(entries.keys().each, lambda _: 1 / 0).exception(60)
+    assert f"has ended, and gets no more items: {error!r}" in caplog.text

@@ -60,12 +60,22 @@ final class Working<V> {
             if (Thread.currentThread().isInterrupted()) throw error;
             Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
             try {
-                task.fail(Option.retryIn(retryIn), Option.error(QuorateException.describe(error)));
+                var text = Option.error(QuorateException.describe(error));
+                report(task.step().fail(Option.retryIn(retryIn), text));
             } finally {
                 if (error instanceof Error fatal) throw fatal;
             }
         }
         if (Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
-        if (task.isValid()) task.complete();
+        if (task.isValid()) report(task.step().complete());
+    }
+
+    /** In an outage the call goes on in the background, so that the worker can stop. */
+    private void report(Step<Boolean> outcome) {
+        try {
+            outcome.bounded().call();
+        } catch (TimedOutException error) {
+            Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
+        }
     }
 }
