@@ -46,6 +46,8 @@ async def handle(task: quorate.Task, progress: quorate.Map) -> None:
                 await task.fail(retry_in=2.0 ** (task.attempt - 1))
     except quorate.SessionLost:
         print("was cut off; another worker may make", task.value, flush=True)
+    except Exception as error:  # The block has failed the attempt.
+        print(f"attempt {task.attempt}: {error!r}", flush=True)
 
 
 async def work(jobs: quorate.WorkQueue, progress: quorate.Map) -> None:
