@@ -32,7 +32,7 @@ async def start_all(url):
                 starts.start_soon(start, passes)
             for _ in range(CLIENTS):
                 await anyio.lowlevel.checkpoint()
-            time.sleep(1.4 * GREETING_S)  # noqa: ASYNC251
+            time.sleep(1.4 * GREETING_S)  # noqa: ASYNC251  # The whole event loop must stand still.
 
 
 @pytest.mark.long("faults", but_first=True)
