@@ -83,6 +83,16 @@ class BackupSource:
             for slot, epoch in owned.items():
                 self._owners[slot] = max(self._owners.get(slot, (0, SYSTEM_GROUP)), (epoch, group))
 
+    async def namespaces(self) -> list[str]:
+        found: set[str] = set()
+        for group in self._groups:
+            inspection = self._applier(group).inspection
+            start: bytes | None = b""
+            while start is not None:
+                counted, start = inspection.count_namespaces(start, PAGE_ROWS_MAX, PAGE_ROWS_MAX)
+                found.update(counted)
+        return sorted(found)
+
     async def names(self, prefix: str) -> list[str]:
         names: set[str] = set()
         query = lookup_query(GROUP_SLOT, 0, "", "")._replace(op=CatalogOp.LIST)

@@ -28,6 +28,11 @@ BATCH_ENTRIES: Final = 2000
 _BATCH_BYTES: Final = 4 << 20
 _LINE_MAX: Final = 64 << 20
 _NO_EXPORT: Final = f'not an export: expected {{"format": "{FORMAT}", ...}}, as `quorate export` writes it'
+_PRETTY: Final = (
+    "the object continues on the next line, as in pretty-printed JSON; "
+    "put each object on one line with `jq -c . FILE`"
+)
+_ARRAY: Final = "a JSON array; if it holds an export, put each object on one line with `jq -c '.[]' FILE`"
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> Line:
@@ -88,16 +93,24 @@ class CheckedFile:
                 batch, size = [], 0
 
     def _lines(self, stream: IO[bytes], progress: Progress) -> Iterator[Fields]:
-        for line in _split(stream):
+        lines = _split(stream)
+        for line in lines:
             self._number += 1
             progress.advance()
             if len(line) > _LINE_MAX:
                 raise ValueError(f"longer than {_LINE_MAX} characters")
             if text := line.strip():
                 if not self.plans and not text.startswith("{"):
-                    raise ValueError(_NO_EXPORT)
+                    raise ValueError(_ARRAY if text.startswith("[") else _NO_EXPORT)
                 self.digest.update(text.encode())
-                yield Fields(_decode(text))
+                try:
+                    decoded = _decode(text)
+                except json.JSONDecodeError as error:
+                    # After a line that was cut off, the file ends or another object begins.
+                    if error.pos == len(text) and not next(filter(str.strip, lines), "{").startswith("{"):
+                        raise ValueError(_PRETTY) from None
+                    raise
+                yield Fields(decoded)
 
     def _read(self, lines: Iterator[Fields]) -> None:
         header = next(lines, None)

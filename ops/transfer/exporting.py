@@ -6,6 +6,8 @@ import sys
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import nullcontext
+from difflib import get_close_matches
+from typing import Final
 
 from quorate.ops.cli.exits import NOT_FOUND, Failure, notice
 from quorate.ops.cli.progress import Progress
@@ -14,15 +16,17 @@ from quorate.ops.transfer.lines import FORMAT, VERSION, Line, encode_line
 from quorate.ops.transfer.readers import READERS, Partition
 from quorate.ops.transfer.sources import Primitive, Source
 from quorate.primitives import registry
-from quorate.primitives.errors import PermissionDenied
+from quorate.primitives.errors import PermissionDenied, QuorateError
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.replicated.settings import values_in
 from quorate.primitives.wire.together import shown_name, split_name
 
+_NAMESPACES_SHOWN: Final = 20
+
 
 async def write_export(source: Source, namespace: str, names: Sequence[str], prefix: str) -> None:
     """Writes the primitives with these ``names``, or else all with the ``prefix``, to standard output."""
-    place = f"the namespace {namespace!r}" if namespace else "the default namespace"
+    place = _place(namespace)
     for name in names:
         if await source.find(name) is None:
             raise Failure(f"there is no primitive {shown_name(name)} in {place}", NOT_FOUND)
@@ -64,6 +68,34 @@ async def write_export(source: Source, namespace: str, names: Sequence[str], pre
     notice(f"exported {place} (primitives: {primitives}, entries: {entries})")
     counts = "".join(f"; {what}: {count}" for what, count in left_out.items())
     notice(f"left out: revisions, history, and what sessions hold, such as locks and memberships{counts}")
+    if not names:
+        await _explain_emptiness(source, namespace)
+
+
+def _place(namespace: str) -> str:
+    return f"the namespace {namespace!r}" if namespace else "the default namespace"
+
+
+async def _explain_emptiness(source: Source, namespace: str) -> None:
+    """Warns if the namespace does not exist, since a misspelt URL otherwise looks like a success."""
+    start = f"warning: the export is empty, because {_place(namespace)}"
+    try:
+        existing = await source.namespaces()
+    except (QuorateError, Failure) as error:  # The export is complete, so this must not fail it.
+        notice(
+            f"{start} does not exist or has no matching primitive that you may read; "
+            f"cannot list the namespaces: {error}"
+        )
+        return
+    if namespace in existing:
+        return
+    # Similar names come first, so that a long list does not hide the one that was meant.
+    ordered = list(dict.fromkeys(get_close_matches(namespace, existing) + existing))
+    shown = ", ".join(repr(name) if name else "the default one" for name in ordered[:_NAMESPACES_SHOWN])
+    if len(ordered) > _NAMESPACES_SHOWN:
+        shown += f" and {len(ordered) - _NAMESPACES_SHOWN} more"
+    others = f"choose one with the path of --url: {shown}" if shown else "no namespace has a primitive"
+    notice(f"{start} does not exist; {others}")
 
 
 async def _describe(source: Source, primitive: Primitive) -> Line:

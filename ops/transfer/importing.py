@@ -56,7 +56,8 @@ class Import:
         # A right for a prefix of the first primitive's name also covers this map, unless it is limited to
         # another type. A user whose rights are for exact names needs one more for the map.
         prefix = plans[0].name.encode()[: NAME_BYTES_MAX - len(suffix)].decode(errors="ignore")
-        self._checkpoints: Final = cluster.client.map(prefix + suffix, pinned=True)
+        self._checkpoints_name: Final = prefix + suffix
+        self._checkpoints: Final = cluster.client.map(self._checkpoints_name, pinned=True)
         self.is_unfinished = False
         """Whether this run has begun to write, and has not completed."""
 
@@ -91,9 +92,51 @@ class Import:
             notice(f"the empty map {self._checkpoints.name!r} remains: deleting it needs the right admin")
         self.is_unfinished = False
 
+    async def preview(self) -> list[str]:
+        """Makes the checks of :meth:`run` that only read. Returns what it would do with each primitive."""
+        reached, stored = await self._check()
+        actions = []
+        for index, plan in enumerate(self._plans):
+            primitive = await self._cluster.find(plan.name)
+            if primitive is None:
+                actions.append("create")
+            elif _is_kept(plan, primitive.found.type):
+                actions.append("keep")
+            elif self._replace:
+                actions.append("replace")
+            elif index < reached:
+                actions.append("skip")
+            else:
+                await self._count_loaded(primitive.ref, plan, stored)  # Refuses one that was changed.
+                actions.append("continue")
+            if plan.type_name == "machine" and actions[-1] != "skip":
+                await self._check_class(plan)
+        return actions
+
+    async def _check_class(self, plan: Plan) -> None:
+        """Refuses a state machine that the leaders would refuse, going by the nodes' labels."""
+        kind = plan.config.decode(errors="replace")
+        try:
+            cluster = await self._cluster.call(partial(self._cluster.client.admin, "cluster"))
+        except PermissionDenied as error:
+            notice(f"cannot check whether the nodes have the class {kind}: {error}")
+            return
+        for node in cluster["nodes"]:
+            versions = node["labels"].get(f"machine:{kind}")
+            has_it = versions and (not plan.version or str(plan.version) in versions.split(","))
+            if not has_it and node["state"] != "lost":
+                what = f"version {plan.version} of the class" if plan.version else "the class"
+                raise Failure(
+                    f"cannot import {shown_name(plan.name)}: the node {node['name']} lacks {what} {kind}; "
+                    "start each node with --machine and its module"
+                )
+
     async def _check(self) -> tuple[int, int]:
         """Refuses what cannot be imported. Returns the checkpoint, whose index is -1 if there is none."""
-        saved = None if self._replace else await self._cluster.call(partial(self._checkpoints.get, _KEY))
+        saved = None
+        # Reading the map would create it, which a dry run or a refused import must not do.
+        if await self._cluster.find(self._checkpoints_name) is not None and not self._replace:
+            saved = await self._cluster.call(partial(self._checkpoints.get, _KEY))
         reached, stored, created = saved or (-1, 0, 0)
         found = {plan.name: await self._cluster.find(plan.name) for plan in self._plans}
         current = found[self._plans[reached].name] if created else None

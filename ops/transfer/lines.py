@@ -1,10 +1,17 @@
-"""The fields of an export's lines. A value is plain JSON only if that gives back exactly its bytes."""
+"""The fields of an export's lines. Data is plain JSON only if that gives back exactly its bytes, even after
+jq or JavaScript has rewritten the line: see :func:`_survives`.
+
+The other forms need no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
+``key_integer`` or with a text in place of an integer.
+"""
 
 from __future__ import annotations
 
 import json
 import math
+import re
 from base64 import b64decode, b64encode
+from contextlib import suppress
 from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
@@ -16,16 +23,52 @@ VERSION: Final = 1
 
 Line = dict[str, Any]
 
-encode_line: Final = json.JSONEncoder(allow_nan=False).encode
-"""Writes only ASCII, which survives any shell's redirection."""
+_encode: Final = json.JSONEncoder(allow_nan=False).encode
+_SAFE_INTEGER_MAX: Final = 2**53 - 1
+_DIGITS: Final = re.compile(r"0|-?[1-9][0-9]{0,19}")
+_INDEX: Final = re.compile(r"0|[1-9][0-9]{0,15}")
 _REQUIRED: Final = object()
 _NOUNS: Final[dict[type, str]] = {int: "an integer", str: "a text", bool: "true or false", list: "a list"}
+
+
+def _survives(value: Any) -> bool:
+    """Whether a value is JSON that stays the same in a tool that reads all numbers as doubles."""
+    if isinstance(value, int):
+        return abs(value) <= _SAFE_INTEGER_MAX
+    if isinstance(value, float):  # Such a tool writes 1.0 as 1, and -0.0 as -0 or 0.
+        return math.isfinite(value) and not value.is_integer()
+    if isinstance(value, list):
+        return all(map(_survives, value))
+    if isinstance(value, dict):
+        # The stored bytes keep the order of the keys, but JavaScript sorts those like "7" to the front.
+        ranks = [int(key) if _INDEX.fullmatch(key) else math.inf for key in value]
+        return ranks == sorted(ranks) and all(map(_survives, value.values()))
+    return value is None or isinstance(value, str)
+
+
+def encode_line(line: Line) -> str:
+    """Writes only ASCII, which survives any shell's redirection. Large integers become texts, so keys and
+    values of any type must come from :func:`key_field` and :func:`value_field`."""
+    return _encode({name: _quoted(field) for name, field in line.items()})
+
+
+def _quoted(field: Any) -> Any:
+    if isinstance(field, list):
+        return [_quoted(item) for item in field]
+    return str(field) if isinstance(field, int) and not _survives(field) else field
+
+
+def unquoted(field: Any) -> Any:
+    """The integer that a text of digits stands for. Other fields stay as they are."""
+    return int(field) if isinstance(field, str) and _DIGITS.fullmatch(field) else field
 
 
 def key_field(encoded: bytes) -> Line:
     """The field for an encoded key."""
     key = decode_key(encoded)
-    return {"key_base64": b64encode(key).decode()} if isinstance(key, bytes) else {"key": key}
+    if isinstance(key, bytes):
+        return {"key_base64": b64encode(key).decode()}
+    return {"key": key} if _survives(key) else {"key_integer": str(key)}
 
 
 def value_field(encoded: bytes) -> Line:
@@ -37,7 +80,15 @@ def value_field(encoded: bytes) -> Line:
         value, is_exact = None, False
     if is_exact and isinstance(value, bytes):
         return {"value_base64": b64encode(value).decode()}
-    return {"value": value} if is_exact and _is_json(value) else {"value_cbor": b64encode(encoded).decode()}
+    return {"value": value} if is_exact and _survives(value) else {"value_cbor": b64encode(encoded).decode()}
+
+
+def count_field(encoded: bytes) -> Line:
+    """The field for an encoded value that must be an integer. It is empty for any other value."""
+    with suppress(ValueError):
+        if type(count := decode_value(encoded)) is int and encode_value(count) == encoded:
+            return {"value": count}
+    return {}
 
 
 def _is_json(value: Any) -> bool:
@@ -67,12 +118,14 @@ class Fields:
         return name in self._left or f"{name}_base64" in self._left
 
     def take(self, name: str, kind: type | None = None, default: Any = _REQUIRED) -> Any:
-        """Takes a field of the type ``kind``, or of any type."""
+        """Takes a field of the type ``kind``, or of any type. An integer may be a text of digits."""
         if name not in self._left:
             if default is _REQUIRED:
                 raise ValueError(f'the field "{name}" is missing')
             return default
         value = self._left.pop(name)
+        if kind is int:
+            value = unquoted(value)
         if kind is not None and type(value) is not kind:
             raise ValueError(f'"{name}" is {json.dumps(value):.60}; expected {_NOUNS[kind]}')
         return value
@@ -86,6 +139,8 @@ class Fields:
 
     def key(self) -> bytes:
         """The inverse of :func:`key_field`."""
+        if "key_integer" in self._left:
+            return encode_key(self.take("key_integer", int))
         return encode_key(self._base64("key_base64") if "key_base64" in self._left else self.take("key"))
 
     def value(self) -> bytes:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from quorate.ops.transfer.lines import Fields
+from quorate.ops.transfer.lines import Fields, unquoted
 from quorate.ops.transfer.readers import SESSION_TYPES
 from quorate.primitives import registry
 from quorate.primitives.host.requests import OPERATIONS
@@ -95,7 +95,7 @@ def plan_of(fields: Fields) -> Plan:
                 raise ValueError(f'"{handle.SETTING}" is {number}; expected 1 to {INT_MAX}')
             plan.config = U64.pack(number)
         op = next(op for op, operation in described.commands.items() if operation.name == "CONFIGURE")
-        plan.after += [Write(op, [value]) for value in fields.take("configured", list, [])]
+        plan.after += [Write(op, [unquoted(value)]) for value in fields.take("configured", list, [])]
     if ADVANCE_OP in described.commands and (
         to := fields.take("first" if type_name == "log" else "last", int, 0)
     ):

@@ -42,6 +42,9 @@ class Primitive(NamedTuple):
 class Source(Protocol):
     """One namespace of a cluster or a backup."""
 
+    async def namespaces(self) -> list[str]:
+        """All namespaces that have primitives, in order."""
+
     async def names(self, prefix: str) -> list[str]:
         """The full names with a prefix, in order."""
 
@@ -75,6 +78,12 @@ class LiveSource:
                     reason = str(error)
                 await trio.sleep((hinted_ms(reason) or _RETRY_MS) / 1000)
         raise Failure(f"no answer within {self._timeout_s:g} s; {reason}", UNAVAILABLE)
+
+    async def namespaces(self) -> list[str]:
+        async def listed() -> list[str]:
+            return [namespace.name async for namespace in self.client.namespaces()]
+
+        return await self.call(listed)
 
     async def names(self, prefix: str) -> list[str]:
         async def listed() -> list[str]:

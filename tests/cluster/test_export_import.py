@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
+import shutil
+import subprocess
+from base64 import b64encode
 from collections.abc import Iterator
+from decimal import Decimal
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -16,16 +21,25 @@ from quorate.ops.transfer.importing import Import
 from quorate.ops.transfer.readers import Partition
 from quorate.primitives.errors import OutcomeUnknown, PermissionDenied
 from quorate.primitives.registry import TYPES
+from quorate.primitives.wire.codec import encode_value
 from quorate.testing import Node
+from tests.compat.former import take_former_release
 from tests.helpers import devprocess
 from tests.helpers.steady import steady_cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
 HOUR = 3_600_000
 HEADER = {"format": "quorate-export", "version": 1}
+FIXTURES = Path(__file__).parents[1] / "fixtures"
+BIG = 2**53 + 3
+FRAGILE = [1.0, -0.0, 1e22, 2**53, 2**63 - 1, -(2**63), {"at": [BIG]}, {"b": 1, "7": 2}, {"10": 1, "9": 2}]
+"""Values that jq or JavaScript would change as plain JSON."""
+PLAIN = [None, 1, 0.1, 5e-324, 2**53 - 1, str(BIG), "é\u2028\n", {"9": 0, "10": 0, "b": 1, "a": [True]}]
 VALUES = [
-    *({"value": value} for value in (None, 1, 1.0, -0.0, 2**63 - 1, "é\u2028\n", {"b": 1, "a": [True]})),
+    *({"value": value} for value in PLAIN),
+    *({"value_cbor": b64encode(encode_value(value)).decode()} for value in FRAGILE),
     {"value_base64": "/wA="},
     # NaN, a 1 that is not in its shortest form, a list of indefinite length, and no CBOR at all.
     *({"value_cbor": data} for data in ("+X4A", "GAE=", "nwH/", "/w==")),
@@ -56,7 +70,7 @@ SAMPLES: dict[str, list[Any]] = {
         {"id": 4, "value": "b", "priority": 5, "attempts": 1, "ttl_ms": 2 * HOUR, "delay_ms": HOUR},
         {"id": 5, "value": "c", "priority": 0, "attempts": 0},
     ],
-    "id_generator": [{"last": 10**16}],
+    "id_generator": [{"last": 10**15}],
     "latch": [{"count": 5, "remaining": 2}],
     "semaphore": [{"permits": 2, "total": 7}],
     "barrier": [{"parties": 3, "configured": [4], "broken": True}],
@@ -65,6 +79,35 @@ SAMPLES: dict[str, list[Any]] = {
     "machine": [{"kind": "Tally", "version": 1}, {"table": "counts", "key": "a", "value": 1}],
     **{name: [{}] for name in ("lock", "read_write_lock", "election", "group")},
 }
+LARGE_KEYS = [{"key_integer": str(-BIG)}, {"key_integer": str(BIG)}, {"key_integer": str(BIG + 1)}]
+LARGE_PAIRS = [key | VALUES[len(PLAIN)] for key in LARGE_KEYS] + [{"key": str(BIG), "value": str(BIG)}]
+LARGE: dict[str, list[Any]] = SAMPLES | {
+    "map": [*SAMPLES["map"], *LARGE_PAIRS, {"key": "m", "value": str(BIG), "members": LARGE_KEYS}],
+    "sorted_map": [{"partitions": 0, "last": str(BIG)}, *LARGE_PAIRS],
+    "set": [{"partitions": 0}, *LARGE_KEYS],
+    "sorted_set": [{"partitions": 0, "last": str(BIG)}, *LARGE_KEYS],
+    "value": [{}, VALUES[len(PLAIN)]],
+    "counter": [{"value": str(-BIG)}],
+    "counter_map": [{"partitions": 0}, *(key | {"value": str(BIG)} for key in LARGE_KEYS)],
+    "multimap": [{"partitions": 2}, *LARGE_PAIRS],
+    "tree": [{"last": str(BIG)}, {"path": ["1"], **VALUES[len(PLAIN)]}],
+    "queue": [{"capacity": str(BIG), "configured": [str(BIG + 1)]}, *VALUES],
+    "log": [
+        {"first": str(BIG), "keep_entries": str(BIG), "keep_bytes": str(BIG), "keep_ms": HOUR},
+        {"consumer": "c", "next": str(BIG + 1)},
+        *VALUES,
+    ],
+    "work_queue": [
+        {"attempts": 3, "last": str(BIG)},
+        {"id": str(BIG), **VALUES[len(PLAIN)], "priority": str(-BIG), "attempts": 0},
+    ],
+    "id_generator": [{"last": str(BIG)}],
+    "latch": [{"count": str(BIG + 1), "remaining": str(BIG)}],
+    "semaphore": [{"permits": str(BIG), "total": str(BIG + 1)}],
+    "kv": [{"keep_ms": 5000}, *LARGE_PAIRS, LEASED | {"lease": str(BIG)}],
+    "machine": [SAMPLES["machine"][0], *({"table": "counts", **pair} for pair in LARGE_PAIRS)],
+}
+"""The same types, with integers beyond 53 bits in their fields."""
 _NUMBERS = count()
 
 
@@ -82,10 +125,10 @@ def url(run, node: Node, monkeypatch: pytest.MonkeyPatch) -> str:
     return own
 
 
-def sample(*types: str) -> str:
+def sample(*types: str, of: dict[str, list[Any]] = SAMPLES) -> str:
     lines = [HEADER]
     for name in types:
-        lines += [{"primitive": name, "type": name, **SAMPLES[name][0]}, *SAMPLES[name][1:]]
+        lines += [{"primitive": name, "type": name, **of[name][0]}, *of[name][1:]]
     return "".join(f"{json.dumps(line)}\n" for line in [*lines, {"end": True}])
 
 
@@ -167,6 +210,7 @@ def test_a_change_between_two_runs_loses_no_entry_silently(
         assert run("import", file)[0] == 6
     for change in changes:
         output(run, *change.split())
+    assert run("import", file, "--dry-run")[0] == code
     assert run("import", file)[0] == code
     if code:
         output(run, "import", file, "--replace")
@@ -217,6 +261,8 @@ def test_files_from_windows_are_accepted(run, url, tmp_path, encoding) -> None:
         ('"type": "value"', '"type": "value", "partitions": 2', 2),
         ("ttl_ms", "ttl", 3),
         ("null", "1e999", 3),
+        ("3600000", '"1e3"', 3),
+        ("3600000}", "3600000", 3),
         ("null", '"é"', 3),
         ('{"end": true}\n', "", 3),
         ("true}\n", "tr", 4),
@@ -225,8 +271,11 @@ def test_files_from_windows_are_accepted(run, url, tmp_path, encoding) -> None:
     ],
 )
 def test_a_wrong_file_is_refused_with_its_line_before_any_write(run, url, tmp_path, old, new, line) -> None:
-    code, _, err = run("import", saved(tmp_path, sample("value").replace(old, new), "latin-1"))
+    file = saved(tmp_path, sample("value").replace(old, new), "latin-1")
+    code, _, err = run("import", file)
+    assert run("import", file, "--dry-run") == (1, "", err)
     assert code == 1
+    assert "jq" not in err
     assert f", line {line}: " in err
     assert not output(run, "primitive", "ls", "-w", "simple")
 
@@ -252,3 +301,164 @@ def test_a_failed_export_cannot_be_imported(run, url, tmp_path, monkeypatch) -> 
     code, text, _ = run("export")
     assert code != 0
     assert "its export failed" in run("import", saved(tmp_path, text), "--replace")[2]
+
+
+def through_doubles(text: str) -> str:
+    """Rewrites lines as JavaScript does, but with all the digits of large numbers."""
+
+    def number(digits: str) -> float:
+        double = float(digits)
+        return int(Decimal(repr(double))) if double.is_integer() else double
+
+    def ordered(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        return dict(sorted(pairs, key=lambda pair: int(pair[0]) if pair[0].isdigit() else 2**64))
+
+    decoder = json.JSONDecoder(parse_int=number, parse_float=number, object_pairs_hook=ordered)
+    return "".join(f"{json.dumps(decoder.decode(line))}\n" for line in text.splitlines())
+
+
+def by_type(text: str) -> list[list[str]]:
+    """The :func:`content` of each primitive."""
+    parts = re.split(r'(?m)^(?={"primitive"|{"end")', text)[1:-1]
+    return sorted(content(f"header\n{part}end") for part in parts)
+
+
+@pytest.mark.parametrize("name", [found.name for found in TYPES])
+def test_each_type_survives_a_tool_that_reads_numbers_as_doubles(run, url, tmp_path, name) -> None:
+    output(run, "import", saved(tmp_path, sample(name, of=LARGE)))
+    exported = output(run, "export")
+    assert through_doubles(exported) == exported
+    output(run, "import", saved(tmp_path, through_doubles(exported)), "--replace")
+    assert content(output(run, "export")) == content(sample(name, of=LARGE))
+
+
+JAVASCRIPT = """for (const line of require("fs").readFileSync(0, "utf8").trim().split("\\n"))
+    console.log(JSON.stringify(JSON.parse(line)))"""
+
+
+@pytest.mark.parametrize("tool", [["jq", "-c", "."], ["node", "-e", JAVASCRIPT]], ids=["jq", "node"])
+def test_an_export_survives_the_real_tools(run, url, tmp_path, tool) -> None:
+    if shutil.which(tool[0]) is None:
+        pytest.skip(f"{tool[0]} is not installed")
+    output(run, "import", saved(tmp_path, sample(*LARGE, of=LARGE)))
+    rewritten = subprocess.check_output(tool, input=output(run, "export").encode(), timeout=GUARD_S)
+    output(run, "import", saved(tmp_path, rewritten.decode()), "--replace")
+    assert by_type(output(run, "export")) == by_type(sample(*LARGE, of=LARGE))
+
+
+def test_leases_with_large_ids_stay_apart(run, url, tmp_path) -> None:
+    with quorate.blocking.connect(url) as client:
+        for key, lease in (("a", BIG), ("b", BIG + 1), ("c", BIG)):
+            if key != "c":
+                client.etcd("e").grant(3600, lease=lease)
+            client.etcd("e").put(key, "", lease=lease)
+    output(run, "import", saved(tmp_path, through_doubles(output(run, "export"))), "--replace")
+    a, b, c = (json.loads(line)["lease"] for line in output(run, "export").splitlines()[2:-1])
+    assert a == c != b
+
+
+@pytest.mark.parametrize("fixture", ["export_16af584d.jsonl", "export_quoted_integers.jsonl"])
+def test_earlier_exports_import_exactly(run, url, fixture) -> None:
+    """Both files are exports of ``LARGE``. Release 1.0 wrote the first, with all numbers as plain JSON."""
+    output(run, "import", str(FIXTURES / fixture))
+    assert by_type(output(run, "export")) == by_type((FIXTURES / "export_quoted_integers.jsonl").read_text())
+
+
+@pytest.mark.long("releases")
+def test_release_1_0_imports_an_export_exactly_or_refuses_it(run, url, tmp_path) -> None:
+    code = take_former_release(tmp_path / "release", "16af584d")
+
+    def imported(text: str) -> subprocess.CompletedProcess[str]:
+        return devprocess.quorate("import", "-", url=url, stdin=text, code=code)
+
+    for name in ("map", "set", "counter", "counter_map", "queue", "log", "id_generator", "kv", "machine"):
+        assert "nothing was imported" in imported(sample(name, of=LARGE)).stderr
+    assert imported(sample(*SAMPLES)).returncode == 0
+    assert by_type(output(run, "export")) == by_type(sample(*SAMPLES))
+
+
+def test_pretty_printed_json_is_refused_with_its_remedy(run, url, tmp_path) -> None:
+    lines = [json.loads(line) for line in sample("list").splitlines()]
+    pretty = [json.dumps(line, indent=2) for line in lines]
+    for text, message in (
+        ("\n".join(pretty), r"line 1: .*pretty-printed.*`jq -c \. FILE`"),
+        ("\r\n".join([json.dumps(lines[0]), *pretty[1:]]), r"line 2: .*pretty-printed"),
+        (json.dumps(lines, indent=2), r"line 1: a JSON array.*`jq -c '\.\[\]' FILE`"),
+    ):
+        code, _, err = run("import", saved(tmp_path, text))
+        assert code == 1
+        assert re.search(message, err), err
+
+
+@pytest.mark.parametrize("from_backup", [False, True])
+def test_an_export_of_a_missing_namespace_names_the_existing_ones(run, url, tmp_path, from_backup) -> None:
+    output(run, "counter", "add", "visits")
+    output(run, "snapshot", "save", str(tmp_path / "backup"))
+    export = ("export", "--snapshot", str(tmp_path / "backup")) if from_backup else ("export",)
+    own = url.rpartition("/")[2]
+    code, text, err = run(*export, "--url", f"{url}x")
+    assert (code, content(text)) == (0, [])
+    assert f"'{own}x' does not exist; choose one with the path of --url: '{own}'" in err
+    assert "warning" not in run(*export)[2]
+    assert "warning" not in run(*export, "--together", "unused")[2]
+
+
+def test_an_empty_export_names_no_namespace_to_a_user_who_may_not_list_them(run, tmp_path) -> None:
+    root, ann = str(tmp_path / "root"), str(tmp_path / "ann")
+    with steady_cluster(1) as own:
+        output(run, "counter", "add", "visits", "--url", f"{own.url}/secret")
+        for command in (
+            ("role", "set", "shop", "read", "--namespace", "shop"),
+            ("user", "set", "ann", "shop"),
+            ("user", "set", "root", "admin"),
+            ("token", "create", "ann", "--file", ann),
+            ("token", "create", "root", "--file", root),
+            ("access", "on", "--token-file", root),
+        ):
+            output(run, *command, "--url", own.url)
+        code, _, err = run("export", "--url", f"{own.url}/shop", "--token-file", ann)
+    assert code == 0
+    assert "warning: the export is empty" in err
+    assert "secret" not in err
+
+
+def test_a_dry_run_says_what_would_happen_and_writes_nothing(run, url, tmp_path) -> None:
+    output(run, "import", saved(tmp_path, sample(*SAMPLES)), "--dry-run")
+    assert not output(run, "primitive", "ls", "-w", "simple")
+    file = saved(tmp_path, sample("value", "lock", "counter"))
+    output(run, "import", file, "lock")
+    output(run, "counter", "add", "value")
+    before = output(run, "export")
+    assert run("import", file, "--dry-run") == run("import", file)
+    assert run("import", file, "--dry-run")[0] == 4
+    assert run("import", file, "absent", "--dry-run")[0] == 3
+    assert output(run, "import", file, "--replace", "--dry-run").splitlines() == [
+        "would replace 'value' (value, entries: 1)",
+        "would keep 'lock' (lock, entries: 0)",
+        "would create 'counter' of 'key' (counter, entries: 0)",
+        f"would import {file} (primitives: 3, entries: 1)",
+    ]
+    assert output(run, "export") == before
+    assert ".import-" not in output(run, "primitive", "ls")
+
+
+def test_a_dry_run_says_where_an_interrupted_import_would_continue(run, url, tmp_path) -> None:
+    async def interrupted(*_):
+        raise OutcomeUnknown("interrupted")
+
+    file = saved(tmp_path, sample("latch", "list", "queue"))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Import, "_send_batch", interrupted)
+        assert run("import", file)[0] == 6
+    answer = json.loads(output(run, "import", file, "--dry-run", "-w", "json"))
+    assert [row["action"] for row in answer["actions"]] == ["skip", "continue", "create"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [("Tally", "Absent"), ('Tally", "version": 1', 'Tally", "version": 99')]
+)
+def test_a_dry_run_fails_if_the_nodes_lack_a_class(run, url, tmp_path, old, new) -> None:
+    file = saved(tmp_path, sample("machine").replace(old, new))
+    code, _, err = run("import", file, "--dry-run")
+    assert "--machine" in err
+    assert code == run("import", file)[0] == 1

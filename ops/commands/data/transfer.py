@@ -7,7 +7,8 @@ See [Export and import](docs/run/backup.md#export-and-import), and the
 from __future__ import annotations
 
 import sys
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import AsyncIterator
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from dataclasses import replace as with_fields
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
@@ -45,7 +46,8 @@ async def export(*name: PrimitiveName, snapshot: Target | None = None, common: N
 
     The export has their settings, entries and times to live, but nothing that sessions hold. It is not one
     moment: it may miss writes that happen meanwhile, and have half of a transaction unless it reads a backup.
-    --timeout applies to each request, and is 60s by default. Exit code 3: a name does not exist.
+    --timeout applies to each request, and is 60s by default. Exit code 3: a name does not exist. A namespace
+    that does not exist gives an empty export and a warning.
 
     Parameters
     ----------
@@ -79,6 +81,7 @@ async def import_(
     /,
     *name: PrimitiveName,
     replace: Flag = False,
+    dry_run: Flag = False,
     common: Naming = NAMING,
 ) -> int:
     """Load the primitives of an export into the URL's namespace.
@@ -95,6 +98,9 @@ async def import_(
         The primitives to import. Default: all, or all under the key of --together.
     replace
         Delete existing primitives with the same names, and everything in them.
+    dry_run
+        Check the file and the namespace, print what would happen to each primitive, and write nothing. It
+        exits as the import would, but does not check quotas, or your rights to write and delete.
     """
     namespace, names, prefix = _selection(common, name)
     shown = "standard input" if file == "-" else file
@@ -106,22 +112,40 @@ async def import_(
             if wanted not in checked.plans:
                 raise Failure(f"there is no primitive {shown_name(wanted)} in {shown}", NOT_FOUND)
         plans = [checked.plans[full] for full in names or checked.plans if full.startswith(prefix)]
+        actions: list[str] = []
         if plans:
-            await _load(common, namespace, checked, plans, replace=replace)
-    entries = sum(plan.entries for plan in plans)
-    plain = f"imported {shown} (primitives: {len(plans)}, entries: {entries})"
-    return await write_result(common.write, Answer({"primitives": len(plans), "entries": entries}, plain))
+            async with _job(common, namespace, checked, plans, replace=replace) as job:
+                if dry_run:
+                    actions = await job.preview()
+                else:
+                    await job.run()
+    counts = {"primitives": len(plans), "entries": sum(plan.entries for plan in plans)}
+    summary = f"{shown} (primitives: {len(plans)}, entries: {counts['entries']})"
+    if not dry_run:
+        return await write_result(common.write, Answer(counts, f"imported {summary}"))
+    steps = list(zip(actions, plans, strict=True))
+    rows = [
+        {"action": action, "primitive": plan.name, "type": plan.type_name, "entries": plan.entries}
+        for action, plan in steps
+    ]
+    lines = [
+        f"would {action} {shown_name(plan.name)} ({plan.type_name}, entries: {plan.entries})"
+        for action, plan in steps
+    ]
+    plain = "\n".join([*lines, f"would import {summary}"])
+    return await write_result(common.write, Answer({**counts, "actions": rows}, plain))
 
 
-async def _load(
+@asynccontextmanager
+async def _job(
     common: Naming, namespace: str, file: CheckedFile, plans: list[Plan], *, replace: bool
-) -> None:
+) -> AsyncIterator[Import]:
     async with waiting(with_fields(common, timeout=None)) as client:
         job = Import(
             LiveSource(client, namespace, common.timeout or _TIMEOUT_S), file, plans, replace=replace
         )
         try:
-            await job.run()
+            yield job
         except BaseException as error:
             if job.is_unfinished and explain(error)[0] != CONDITION:
                 notice("the import is unfinished: run the same command again to complete it")
