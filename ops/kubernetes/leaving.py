@@ -1,17 +1,26 @@
-"""Before a pod stops: if Kubernetes does not want it any more, its node leaves the cluster first."""
+"""Before a pod stops: if Kubernetes does not want it any more, its node leaves the cluster first.
+
+If the pod is wanted again meanwhile, it stops without waiting, and the pod that replaces it cancels the
+removal. That also works if the first pod was killed, or the cluster had no quorum when it stopped.
+"""
 
 from __future__ import annotations
 
-from functools import partial
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 import trio
 
+from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist, remove_member
 from quorate.ops.kubernetes.pods import Place
+from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
+from quorate.router.wire.answers import Cluster
+from quorate.shards.replica.system.hosts import host_of_node
 
 PAUSE_S: Final = 1.0
 API_S: Final = 30.0
@@ -19,6 +28,9 @@ API_S: Final = 30.0
 FORBIDDEN_S: Final = 5.0
 """How long the API server may refuse the question for lack of rights. A server that has just started does not
 know any rights yet."""
+STAYING_S: Final = 300.0
+"""How long a pod that has started tries to cancel its node's removal. A node that is removed after all joins
+again."""
 
 
 def leaves_for_good(stateful_set: Object | None, ordinal: int) -> bool:
@@ -31,15 +43,78 @@ def leaves_for_good(stateful_set: Object | None, ordinal: int) -> bool:
 
 async def leave(api: Api, namespace: str, place: Place, client_port: int, tls: Tls | None) -> None:
     """Returns at once if the pod comes back. Otherwise asks the cluster to remove the node, and returns when
-    the node's data has moved to others. Raises Failure if the API server does not answer."""
-    found = await _stateful_set(api, path_of("apps/v1", "statefulsets", namespace, place.stateful_set))
+    the node's data has moved to others, or the pod comes back after all. Raises Failure if the API server
+    does not answer at first."""
+    path = path_of("apps/v1", "statefulsets", namespace, place.stateful_set)
+    found = await _stateful_set(api, path)
     if not leaves_for_good(found, place.ordinal):
         return
     assert found is not None
+    notice(f"{place.name} leaves the cluster before it stops; to keep it, scale back up")
     # The lower ones stay. This node stops by itself once it has left.
     addresses = [f"{place.host(one)}:{client_port}" for one in range(int(found["spec"]["replicas"]))]
-    what = f"{place.name} cannot leave the cluster yet"
-    await insist(addresses, tls, what, partial(remove_member, name=place.name))
+
+    async def until_wanted() -> None:
+        while True:
+            await trio.sleep(PAUSE_S)
+            with suppress(Failure):  # The removal does not need the API server.
+                if not leaves_for_good(await _stateful_set(api, path), place.ordinal):
+                    break
+        notice(f"{place.name} is no longer surplus, so it stops without waiting for its removal")
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(until_wanted)
+        await _remove(addresses, tls, place.name)
+        nursery.cancel_scope.cancel()
+
+
+async def _remove(addresses: Sequence[str], tls: Tls | None, name: str) -> None:
+    """Returns when the cluster has removed a pod's nodes. Prints each new reason to wait."""
+    reported = ""
+
+    async def step(client: Client) -> bool:
+        nonlocal reported
+        if await remove_member(client, name):
+            return True
+        reason = waits_for(await administer(client, "cluster"), name)
+        if reason != reported:
+            reported = reason
+            notice(f"{name} is still leaving the cluster: {reason}")
+        return False
+
+    await insist(addresses, tls, f"{name} cannot leave the cluster yet", step)
+
+
+def waits_for(cluster: Cluster, name: str) -> str:
+    """Why the cluster has not yet finished the removal of a pod's nodes."""
+    if cluster["paused"]:
+        return "the balancer is paused; run `quorate resume`"
+    left = sum(node["replicas"] for node in cluster["nodes"] if host_of_node(node["name"]) == name)
+    reasons = [f"replicas left to move: {left}"]
+    if down := [node["name"] for node in cluster["nodes"] if not node["connected"]]:
+        reasons.append(f"{', '.join(down)} cannot be reached")
+    if full := cluster.get("without_room"):
+        reasons.append(f"there is no room on {', '.join(full)}")
+    return "; ".join([*reasons, "see `quorate status`"])
+
+
+async def stay(place: Place, client_port: int, tls: Tls | None) -> None:
+    """Cancels a removal that an earlier pod of this name has begun. A pod that starts is wanted. If it
+    becomes surplus meanwhile, :func:`leave` asks for the removal again."""
+
+    async def step(client: Client) -> bool:
+        cluster: Cluster = await administer(client, "cluster")
+        for node in cluster["nodes"]:
+            if node["name"] == place.name and node["state"] == "leaving":
+                await administer(client, "member-remove", node["node"], True)
+                notice(f"{place.name} is wanted again, so its removal is cancelled")
+        return True
+
+    # Name servers may still have this pod's previous address, so it also asks the lower ones.
+    addresses = [f"{place.host(one)}:{client_port}" for one in range(place.ordinal + 1)]
+    with trio.move_on_after(STAYING_S):
+        await insist(addresses, tls, f"cannot make sure yet that {place.name} stays in the cluster", step)
 
 
 async def _stateful_set(api: Api, path: str) -> Object | None:

@@ -12,6 +12,7 @@ from typing import Final
 
 from quorate.ops.kubernetes.api import Object, path_of
 from quorate.ops.kubernetes.claims import NEVER_PRUNED
+from quorate.ops.kubernetes.first_process import HANGING_S
 from quorate.ops.kubernetes.pod_templates import backup_affinity, pod_template, spreading
 from quorate.ops.nodes.database import SCHEMA, VARIABLE
 from quorate.ops.nodes.host_processes import PROCESSES_MAX
@@ -29,8 +30,6 @@ EVICTION_POLICY: Final = "unhealthyPodEvictionPolicy"
 """The field of a disruption budget that keeps pods which do not serve from blocking a drain for ever."""
 _BACKUP_S: Final = 43_200
 """After this time a backup is given up. One that hangs would hold up all later ones."""
-_HANGING_S: Final = 30
-"""How long a node may take to stop that does not answer. One that leaves its cluster may take much longer."""
 _CLAIMS_MIN: Final = 16
 """The nodes' role names at least this many claims, since `kubectl scale` does not update it."""
 _PLURALS: Final = {
@@ -259,7 +258,7 @@ class ClusterObjects:
         pod = {
             "serviceAccountName": self.name,
             "automountServiceAccountToken": not self._database,
-            "terminationGracePeriodSeconds": _HANGING_S if self._database else spec.get("stopSeconds", 3600),
+            "terminationGracePeriodSeconds": HANGING_S if self._database else spec.get("stopSeconds", 3600),
             "volumes": volumes,
             "containers": [self._process() if self._database else self._node(restores=restores)],
             **spreading(spec, labels),
@@ -369,14 +368,14 @@ class ClusterObjects:
             ],
             "ports": [{"name": name, "containerPort": PORTS[name]} for name in self._ports],
             "startupProbe": _probe(
-                "/livez", periodSeconds=5, failureThreshold=240, terminationGracePeriodSeconds=_HANGING_S
+                "/livez", periodSeconds=5, failureThreshold=240, terminationGracePeriodSeconds=HANGING_S
             ),
             "livenessProbe": _probe(
                 "/livez",
                 periodSeconds=15,
                 timeoutSeconds=10,
                 failureThreshold=4,
-                terminationGracePeriodSeconds=_HANGING_S,
+                terminationGracePeriodSeconds=HANGING_S,
             ),
             "readinessProbe": _probe("/readyz", periodSeconds=5, timeoutSeconds=5, failureThreshold=2),
             "resources": self._spec.get("resources")

@@ -37,10 +37,14 @@ class Step(NamedTuple):
 
 
 def next_step(seen: Seen, wanted: int) -> Step:
-    """Adds or removes one pod at a time, and only while the cluster is healthy without it."""
+    """Adds or removes one pod at a time, and only while the cluster is healthy without it. A pod that
+    has not finished leaving returns at once if it is wanted again, since the cluster may need it to heal."""
+    gone = _leftover(seen)
+    if wanted > seen.replicas and (seen.pods > seen.replicas or gone == f"{seen.name}-{seen.replicas}"):
+        return Step(seen.replicas + 1)
     if seen.pods > seen.replicas:
-        return Step(seen.replicas, f"{seen.name}-{seen.replicas} hands its data to other nodes")
-    if gone := _leftover(seen):
+        return Step(seen.replicas, f"{seen.name}-{seen.replicas} hands its data to other nodes; see its log")
+    if gone:
         return Step(seen.replicas, f"{gone} is still leaving the cluster", gone)
     if seen.replicas == wanted:
         return Step(wanted)

@@ -19,6 +19,7 @@ from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
+from quorate.ops.kubernetes.leaving import stay
 from quorate.ops.kubernetes.lineage import CLUSTER, FOUNDERS, may_serve, read_lineage
 from quorate.ops.kubernetes.own_volume import OwnVolume
 from quorate.ops.kubernetes.pods import Place
@@ -273,6 +274,10 @@ class Start:
                 log.warning("cannot record that the cluster exists", reason=str(error))
             await trio.sleep(PAUSE_S)
 
+    async def stay(self) -> None:
+        """Undoes a scale-down that the pod has not finished. Call it when the node serves."""
+        await stay(self._place, self._client_port, self._tls)
+
     async def until_superseded(self) -> None:
         """Records which cluster the pods serve. Returns only when the config map names another cluster."""
         lineage = await trio.to_thread.run_sync(read_lineage, self._data)
@@ -334,11 +339,13 @@ async def run(start: Start, options: Options, backup: Path | None, *, strict: bo
     sys.stderr.flush()
 
     async def served() -> None:
-        await start.record()
-        # The check before the start passes if two clusters start at once, or if the API server is down.
-        await start.until_superseded()
-        notice("stopping: the volume is left from another cluster than the one that the other pods serve")
-        signal.raise_signal(signal.SIGTERM)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(start.stay)
+            await start.record()
+            # The check before the start passes if two clusters start at once, or if the API server is down.
+            await start.until_superseded()
+            notice("stopping: the volume is left from another cluster than the one that the other pods serve")
+            signal.raise_signal(signal.SIGTERM)
 
     code = await plan.run(until_eof=False, served=served)
     await start.volume.record_stop()

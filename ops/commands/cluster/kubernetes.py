@@ -16,6 +16,7 @@ from quorate.ops.cli import logs
 from quorate.ops.cli.arguments import Positive
 from quorate.ops.cli.exits import DONE, Failure
 from quorate.ops.cli.program import App, Parameter
+from quorate.ops.kubernetes.first_process import continue_as_child, notices_in_pod_log
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.hosts import Address, parse_address
 from quorate.ops.nodes.options import Options
@@ -49,7 +50,7 @@ def node(
 
     The first pods bootstrap the cluster, and later ones join it. A pod whose volume was lost takes its
     previous place again. KUBERNETES_NODE_NAME names the pod's host, so that `status` can report pods that
-    share one.
+    share one. As process 1 of a container, the command kills a node that has not stopped 30 s after a signal.
 
     Parameters
     ----------
@@ -73,6 +74,7 @@ def node(
     server
         Address of the API server. Default: that of the pod's cluster.
     """
+    continue_as_child()
     require_rocksdb()
     from quorate.ops.kubernetes.api import connect, own_namespace
     from quorate.ops.kubernetes.pods import Place
@@ -101,7 +103,8 @@ async def leave(
 ) -> int:
     """Before a pod stops: move its node's data to the other nodes if the pod will not come back.
 
-    A pod that only restarts keeps its place, and the command exits at once.
+    A pod that only restarts keeps its place, and the command exits at once. It also exits when the
+    StatefulSet is scaled back up. While it waits, it writes the reason to the pod's log.
 
     Parameters
     ----------
@@ -125,7 +128,8 @@ async def leave(
     tls = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
     port = parse_address(options.listen or "", "listen").port
     place = Place(pod or socket.gethostname(), hosts)
-    await leave_cluster(connect(server), own_namespace(namespace), place, port, tls)
+    with notices_in_pod_log():
+        await leave_cluster(connect(server), own_namespace(namespace), place, port, tls)
     return DONE
 
 

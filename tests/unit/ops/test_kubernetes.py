@@ -451,7 +451,8 @@ def seen(
         (seen(3, nodes=2), 5, Step(3, "q-2 is not up")),
         (seen(3, balancing=True), 5, Step(3, "replicas are on their way between nodes")),
         (seen(3, paused=True), 5, Step(3, "the balancer is paused: run `quorate resume`")),
-        (seen(4, pods=5, nodes=5), 3, Step(4, "q-4 hands its data to other nodes")),
+        (seen(4, pods=5, nodes=5), 3, Step(4, "q-4 hands its data to other nodes; see its log")),
+        (seen(4, pods=5, nodes=5), 4, Step(4, "q-4 hands its data to other nodes; see its log")),
         (seen(4, nodes=5, down=4), 3, Step(4, "q-4 is still leaving the cluster", "q-4")),
         (seen(3, nodes=4, down=3), 3, Step(3, "q-3 is still leaving the cluster", "q-3")),
         (Seen("q", 3, 3, 3, None), 4, Step(3, "no node answers")),
@@ -461,6 +462,20 @@ def test_a_cluster_changes_by_one_pod_and_only_while_it_is_healthy(
     cluster: Seen, wanted: int, step: Step
 ) -> None:
     assert next_step(cluster, wanted) == step
+
+
+@pytest.mark.parametrize(
+    "cluster",
+    [
+        seen(4, pods=5, nodes=5, paused=True),
+        seen(4, pods=5, nodes=5, down=1),
+        seen(4, nodes=5, down=4, paused=True),
+        Seen("q", 4, 5, 2, None),
+    ],
+    ids=["paused", "another pod is down", "killed after stopSeconds", "no answer"],
+)
+def test_a_scale_down_is_undone_even_while_the_cluster_is_unhealthy(cluster: Seen) -> None:
+    assert next_step(cluster, 5) == next_step(cluster, 7) == Step(5)
 
 
 async def test_a_pod_stays_in_the_cluster_when_it_may_not_ask(

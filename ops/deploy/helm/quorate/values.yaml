@@ -67,7 +67,8 @@ apis:
 # than three pods.
 settings: {}
 
-# How long a pod that leaves for good may take to move its data. A pod that only restarts takes a second.
+# How long a pod that leaves for good may take to move its data. A pod that only restarts takes a second,
+# or 30 s if it hangs.
 stopSeconds: 3600
 
 # "preferred": pods share a host if no other has room. "required": a pod waits for a host of its own.

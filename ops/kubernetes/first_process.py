@@ -1,0 +1,64 @@
+"""Process 1 of a node's container. It kills a node that does not stop in time.
+
+A pod has one grace period, which must be long enough for its node to leave the cluster. The kubelet runs no
+liveness probe during that period, and no process in a container can kill process 1. So the node runs as a
+child.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, redirect_stderr, suppress
+from pathlib import Path
+from typing import Final
+
+from quorate.ops.cli.exits import notice
+
+HANGING_S: Final = 30
+"""How long a node may take to stop. One that leaves its cluster has done so before it gets the signal."""
+_STOPPING: Final = frozenset((signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT))
+
+
+def continue_as_child() -> None:
+    """In process 1, forks and returns only in the child. Call it before any thread starts."""
+    if os.getpid() != 1:
+        return
+    # Blocked before the fork, so that the parent misses none.
+    awaited = {*_STOPPING, signal.SIGCHLD, signal.SIGALRM}
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
+    if child := os.fork():
+        os._exit(_watch(child, awaited))
+    signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def _watch(child: int, awaited: set[signal.Signals]) -> int:
+    """Passes signals on to the child until it has exited. Returns its exit code, as a shell reports it."""
+    is_stopping = False
+    while True:
+        number = signal.sigwait(awaited)
+        if number in _STOPPING:
+            os.kill(child, number)
+            if not is_stopping:
+                is_stopping = True
+                signal.alarm(HANGING_S)
+        elif number == signal.SIGALRM and is_stopping:
+            notice(f"the node has not stopped within {HANGING_S} s, so it is killed")
+            os.kill(child, signal.SIGKILL)
+        # Process 1 also inherits the container's orphans.
+        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+            if ended[0] == child:
+                code = os.waitstatus_to_exitcode(ended[1])
+                return code if code >= 0 else 128 - code
+
+
+@contextmanager
+def notices_in_pod_log(first: Path = Path("/proc/1")) -> Iterator[None]:
+    """Sends the block's notices to the pod's log, since the kubelet discards the output of a hook. Changes
+    nothing outside a node's container."""
+    with ExitStack() as stack:
+        with suppress(OSError):
+            if b"\0kubernetes\0node\0" in (first / "cmdline").read_bytes():
+                stack.enter_context(redirect_stderr(stack.enter_context((first / "fd" / "2").open("a"))))
+        yield
