@@ -1,5 +1,5 @@
-"""The fields of an export's lines. Data is plain JSON only if that gives back exactly its bytes, even after
-jq or JavaScript has rewritten the line: see :func:`_survives`.
+"""The fields of an export's lines. Data is plain JSON only if that gives back exactly its bytes, and an equal
+value after jq or JavaScript has rewritten the line: see :func:`_survives`.
 
 The other forms need no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
 ``key_integer`` or with a text in place of an integer.
@@ -26,23 +26,21 @@ Line = dict[str, Any]
 _encode: Final = json.JSONEncoder(allow_nan=False).encode
 _SAFE_INTEGER_MAX: Final = 2**53 - 1
 _DIGITS: Final = re.compile(r"0|-?[1-9][0-9]{0,19}")
-_INDEX: Final = re.compile(r"0|[1-9][0-9]{0,15}")
 _REQUIRED: Final = object()
 _NOUNS: Final[dict[type, str]] = {int: "an integer", str: "a text", bool: "true or false", list: "a list"}
 
 
 def _survives(value: Any) -> bool:
-    """Whether a value is JSON that stays the same in a tool that reads all numbers as doubles."""
+    """Whether a value is JSON that stays equal in a tool that reads all numbers as doubles. ``1.0`` counts,
+    although it may return as ``1``: users' scripts read such ordinary values from ``value``."""
     if isinstance(value, int):
         return abs(value) <= _SAFE_INTEGER_MAX
-    if isinstance(value, float):  # Such a tool writes 1.0 as 1, and -0.0 as -0 or 0.
-        return math.isfinite(value) and not value.is_integer()
+    if isinstance(value, float):  # Such a tool writes these floats as integers with other digits.
+        return math.isfinite(value) and not _SAFE_INTEGER_MAX < abs(value) < 1e21
     if isinstance(value, list):
         return all(map(_survives, value))
     if isinstance(value, dict):
-        # The stored bytes keep the order of the keys, but JavaScript sorts those like "7" to the front.
-        ranks = [int(key) if _INDEX.fullmatch(key) else math.inf for key in value]
-        return ranks == sorted(ranks) and all(map(_survives, value.values()))
+        return all(map(_survives, value.values()))
     return value is None or isinstance(value, str)
 
 

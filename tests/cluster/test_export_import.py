@@ -34,8 +34,8 @@ HOUR = 3_600_000
 HEADER = {"format": "quorate-export", "version": 1}
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 BIG = 2**53 + 3
-FRAGILE = [1.0, -0.0, 1e22, 2**53, 2**63 - 1, -(2**63), {"at": [BIG]}, {"b": 1, "7": 2}, {"10": 1, "9": 2}]
-"""Values that jq or JavaScript would change as plain JSON."""
+FRAGILE = [2.0**60, 2**53, 2**63 - 1, -(2**63), {"at": [BIG]}]
+"""Values that jq or JavaScript would round as plain JSON."""
 PLAIN = [None, 1, 0.1, 5e-324, 2**53 - 1, str(BIG), "é\u2028\n", {"9": 0, "10": 0, "b": 1, "a": [True]}]
 VALUES = [
     *({"value": value} for value in PLAIN),
@@ -344,6 +344,13 @@ def test_an_export_survives_the_real_tools(run, url, tmp_path, tool) -> None:
     rewritten = subprocess.check_output(tool, input=output(run, "export").encode(), timeout=GUARD_S)
     output(run, "import", saved(tmp_path, rewritten.decode()), "--replace")
     assert by_type(output(run, "export")) == by_type(sample(*LARGE, of=LARGE))
+
+
+def test_ordinary_values_stay_readable_for_scripts(run, url) -> None:
+    value = {"price": 10.0, "7": 1e22}
+    with quorate.blocking.connect(url) as client:
+        client.value("v").set(value)
+    assert f'{{"value": {json.dumps(value)}}}' in output(run, "export")
 
 
 def test_leases_with_large_ids_stay_apart(run, url, tmp_path) -> None:
