@@ -44,6 +44,16 @@ class SlotMove(TypedDict):
     slots: int
 
 
+class LackOfRoom(TypedDict):
+    """A node that would get replicas if its disk had room."""
+
+    name: str
+    bytes: int
+    """The free space that it lacks at least."""
+    needed: bool
+    """Whether a group needs the replica. Otherwise it would only even out the nodes or zones."""
+
+
 class Timeouts(TypedDict, total=False):
     """``timing``."""
 
@@ -69,8 +79,12 @@ class Cluster(DatabaseKey, Timeouts):
     """How long a node must be down before other nodes get its replicas; 0: they never do."""
     absent: NotRequired[list[str]]
     """The nodes that have been down for that long."""
+    copy_in_s: NotRequired[dict[str, float]]
+    """For each node that is down, and whose replicas other nodes will get: the time until then."""
     without_room: NotRequired[list[str]]
-    """The nodes whose disks have no room for the replicas of an absent node."""
+    """The nodes that would get replicas if their disks had room."""
+    lacks: NotRequired[list[LackOfRoom]]
+    """The same nodes, with what they lack."""
     critical_zones: NotRequired[list[str]]
     """The zones without which some group has no majority, even if all other nodes are up."""
     changing_groups: int

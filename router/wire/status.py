@@ -123,6 +123,21 @@ class Replica(ReplicaState):
     """Reads that the replica has answered since it was opened."""
 
 
+class IncomingCopy(TypedDict):
+    """A snapshot or a move of slots that is coming to the answering node. Small ones are not listed."""
+
+    group: int
+    """The group that gets the data."""
+    move: int | None
+    """The id of the move of slots; null for a snapshot."""
+    bytes: int | None
+    """The size of the data; null while the sender measures it."""
+    copied: int
+    """How many of those bytes are sent."""
+    waits: bool
+    """Whether it waits for [room on the disk](docs/run/change.md#copies-and-disk-space)."""
+
+
 class DifferingGroup(TypedDict):
     """A group whose [replicas differ](docs/run/recover.md#repair-a-replica). Only its leader reports it here,
     but ``health`` covers all groups."""
@@ -302,6 +317,10 @@ class Counters(DatabaseKey):
     """Syncs of the node's log since it started."""
     snapshots: dict[str, int]
     """Snapshots ``sent`` and ``installed`` since the node started."""
+    copies: NotRequired[list[IncomingCopy]]
+    """The first 256 copies that are coming to the node."""
+    lacking_bytes: NotRequired[int]
+    """The free disk space that the node lacks for the copies that wait."""
 
 
 class NodeStatus(Counters):

@@ -17,6 +17,7 @@
 
 The round calls the parts in these folders. Each imports only those above it, and none imports the engine:
 
+- ``copying/``: keeps copies of data from filling a disk
 - ``snapshots/``: sends a replica's state to another node
 - ``access/``: checks what clients may do
 - ``watches/``: streams events to clients

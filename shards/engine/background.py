@@ -44,10 +44,16 @@ class Jobs:
         self.digests: Final = Comparisons(context, send)
         self.level_checks: Final = LevelChecks(context, send)
         self.members: Final = MemberChanges(context, send)
-        self.moves: Final = Moves(context, send)
+        self.moves: Final = Moves(context, send, snapshots.permits)
         self.leaderships: Final = LeaderBalancer(context, sends_snapshot_to=snapshots.sender.sends_to)
         self.growth: Final = Growth(context, serves_backup=snapshots.backups.is_running)
-        self.balancer: Final = Balancer(context, send, unfinished=self.members.unfinished, growth=self.growth)
+        self.balancer: Final = Balancer(
+            context,
+            send,
+            unfinished=self.members.unfinished,
+            growth=self.growth,
+            room=snapshots.claims.report,
+        )
         self.replica_comparisons: Final = ReplicaComparisons(context, send)
         self.state_hashes: Final = StateHashes(
             context, send, comparisons=self.replica_comparisons, answer=answer_status

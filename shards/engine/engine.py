@@ -318,6 +318,8 @@ class Engine:
             "counts": self.counts.summary(),
             "syncs": self.writer.syncs,
             "snapshots": {"sent": self.snapshots.sender.sent, "installed": self.snapshots.receiver.installed},
+            "copies": self.snapshots.claims.describe(),
+            "lacking_bytes": self.snapshots.claims.lacking_bytes,
         }
 
     def _reopen(self, stored: StoredReplica, previous: GroupDriver) -> GroupDriver:

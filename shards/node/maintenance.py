@@ -6,7 +6,6 @@ import errno
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -21,6 +20,7 @@ from quorate.shards.node.cut_links import CutLinks
 from quorate.shards.node.driver import Waker
 from quorate.shards.node.new_address import announce_address
 from quorate.shards.node.parts import Parts
+from quorate.shards.replica.interfaces.room import Room
 from quorate.shards.replica.interfaces.surroundings import Shortage
 from quorate.shards.replica.system.access import expiries
 from quorate.shards.replica.system.quotas import quotas
@@ -34,7 +34,7 @@ from quorate.shards.runtime.process.certificate import (
 )
 from quorate.shards.runtime.process.certificate_expiry import certificate_ends
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
-from quorate.shards.storage.store.space import RESERVE_BYTES_MAX, DiskSpace, directory_bytes
+from quorate.shards.storage.store.space import RESERVE_BYTES_MAX, DiskSpace
 
 if TYPE_CHECKING:
     from quorate.shards.node.namespace_use import GatewayUse
@@ -50,8 +50,6 @@ SPACE_S: Final = 0.25
 """How often the node checks the disk's free space when there is little."""
 SPACE_REST_S: Final = 1.0
 """The same when there is much, so that an idle node seldom wakes up."""
-ROOM_S: Final = 30.0
-"""How often the node compares the free space with the size of its data."""
 PROBE_MS: Final = 1000
 """A disk that has been idle for this long gets a write. Otherwise an idle node would not know of a hang."""
 HAND_OVER_PATIENCE_S: Final = 5.0
@@ -72,7 +70,6 @@ def jobs_of(
         yield "reading the certificates", follow
     if space is not None:
         yield "measuring the disk's space", partial(watch_space, space, engine, parts.waker)
-        yield "measuring the data's size", partial(watch_room, space, engine, config.data)
     yield "counting for quotas", partial(count_quotas, parts, gateways)
     cut_links = CutLinks(
         engine, gate, parts.address, parts.dial_local, clock=platform.clock, random=platform.random
@@ -86,7 +83,7 @@ def jobs_of(
 
 
 async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
-    """Tells the engine how much space is missing, and has it probe an idle disk. The engine takes no new data
+    """Tells the engine how much space is free, and has it probe an idle disk. The engine takes no new data
     while the disk is almost full."""
     since = trio.current_time()
     # Writes use up the reserve of a small disk sooner.
@@ -103,6 +100,8 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
         elif before and not shortage:
             log.warning("the disk has space again, so the node takes new data")
         engine.disk.shortage = shortage
+        engine.disk.room = Room(space.free - space.reserve, space.reserve)
+        space.is_wanted = engine.disk.wants_room
         engine.disk.is_full = bool(shortage) and (
             now - since >= HAND_OVER_PATIENCE_S
             or (shortage != Shortage.SEVERE and not engine.leaderships.has_successors)
@@ -120,19 +119,6 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
                     space.keeps = False
         is_near = engine.disk.shortage or space.free < 4 * space.reserve
         await trio.sleep(near_s if is_near else SPACE_REST_S)
-
-
-async def watch_room(space: DiskSpace, engine: Engine, data: Path) -> None:
-    """Tells the engine whether the disk has room for as much data again. That is how much a node gets if the
-    only other host of its zone stays down."""
-    while True:
-        await trio.sleep(ROOM_S)
-        try:
-            stored = await trio.to_thread.run_sync(directory_bytes, data, abandon_on_cancel=True)
-        except OSError as error:
-            log.warning("the size of the data directory is unknown", reason=error.strerror)
-        else:
-            engine.disk.has_room = space.free - space.reserve >= stored
 
 
 async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:

@@ -24,7 +24,7 @@ _PASSING: Final = re.compile(
     "ha(s|ve) no leader|can reach only|is not ready|is rebalancing|slots are moving|is being re(mov|plac)ed"
     "|The balancer repairs this|catching up|an older release|has not joined it yet|opening its replicas"
     "|about to stop|Keep its old directory|no zone, but|if it loses the zone|stays down"
-    "|is drained|Fewer groups"
+    "|is drained|Fewer groups|is receiving the data"
 )
 """What passes by itself, or has a cause with a line of its own."""
 
@@ -64,6 +64,10 @@ async def _run_command(hosts: Hosts, line: str) -> bool:
     return not (await hosts.run(*re.findall(r"`quorate (.+?)`", line)[0].split())).code
 
 
+async def _make_room(hosts: Hosts, line: str) -> bool:
+    return hosts.make_room(line)
+
+
 async def _add(hosts: Hosts, line: str) -> bool:
     return await hosts.add() is not None
 
@@ -84,6 +88,7 @@ _ACTIONS: Final[Mapping[str, Action]] = {
     "not responding": _revive,
     "it waits for the directory": _revive,
     "Repair the network": _repair_link,
+    "once you free space there": _make_room,
     "`quorate resume`": _run_command,
     "`quorate cluster upgrade` switches": _run_command,
     "`quorate member add`": _add,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from itertools import pairwise
@@ -13,6 +14,7 @@ import trio
 
 from quorate.router.client.client import Client, attach
 from quorate.shards.replica.system.hosts import host_of_node, process_name, suffix_of
+from tests.operators.simulated import MIB, SimulatedSite
 from tests.operators.site import CLIENT_PORT, Host, Ran, Site
 
 START_S: Final = 20.0
@@ -109,6 +111,20 @@ class Hosts:
         self.leaving.discard(name)
 
     # --- Disks ----------------------------------------------------------------------------------------
+
+    @property
+    def has_small_disks(self) -> bool:
+        return isinstance(self.site, SimulatedSite) and self.site.has_small_disks
+
+    def make_room(self, said: str) -> bool:
+        """Frees as much space as a status says that hosts lack. Returns whether it could free any."""
+        assert isinstance(self.site, SimulatedSite)
+        has_freed = False
+        for name, mib in re.findall(r"(n\d+) lacks (\d+) MiB", said):
+            if self.site.free(name, int(mib) * MIB):
+                self.say(f"frees {mib} MiB on {name}")
+                has_freed = True
+        return has_freed
 
     async def unmount(self, host: Host, number: int, *, is_for_good: bool) -> None:
         """A host fails, and one of its disks is missing afterwards."""

@@ -7,6 +7,7 @@
 5. A drained host leads no group that another host could lead.
 6. The replicas of a host that stays down are copied, if enough hosts remain.
 7. With ``groups = "auto"``, a healthy cluster ends with at least as many groups as nodes.
+8. No copy fills a disk.
 """
 
 from __future__ import annotations
@@ -58,6 +59,13 @@ class Writes:
                 entries = client.map(MAP)
                 for number in range(first, first + count):
                     nursery.start_soon(put, number)
+
+    async def add_bulk(self) -> None:
+        """Writes two logs, each of which takes a good part of a small disk."""
+        async with self._hosts.client() as client:
+            for name in ("events", "audit"):
+                for _ in range(25):
+                    await client.log(name).append(bytes(40_000))
 
     async def run(self) -> NoReturn:
         """Goes on until cancelled."""
@@ -144,6 +152,8 @@ async def _eventually(hosts: Hosts, holds: Callable[[Cluster], bool], failure: s
     while not holds(await describe(hosts)):
         if trio.current_time() > deadline:
             raise Broken(f"after {CHORE_S:g} s, {failure}")
+        if hosts.has_small_disks:
+            hosts.make_room((await hosts.run("status", is_quiet=True)).out)
         await trio.sleep(PAUSE_S)
 
 

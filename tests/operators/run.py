@@ -26,7 +26,7 @@ from tests.operators.promises import Writes, check_grown, check_placement, check
 from tests.operators.real import RealSite
 from tests.operators.simulated import SimulatedSite
 from tests.operators.site import Broken, Site
-from tests.operators.steps import REAL, SIMULATED, Moment, Step, Unfit
+from tests.operators.steps import REAL, SIMULATED, Moment, Step, Unfit, fill_disks
 
 NOTICE_S: Final = 4.0
 """The nodes need 3 s to notice that a peer is silent. No status can know it earlier."""
@@ -83,6 +83,10 @@ class Operator:
         await self._found()
         is_safe = await self._heal()
         await self._writes.burst(24)
+        if hosts.has_small_disks:
+            await self._writes.add_bulk()
+            await trio.sleep(NOTICE_S)  # The logs are cut.
+            fill_disks(hosts)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._writes.run)
             for _ in range(self._setting.count):
@@ -206,8 +210,8 @@ class Operator:
 
 
 def run_seed(number: int, setting: Setting, folder: Path, echo: Callable[[str], None] | None = None) -> None:
-    """Runs a seed in an empty folder. Even seeds run Raft, odd ones NOPaxos. Raises :class:`Broken`, whose
-    notes have what the operator did."""
+    """Runs a seed in an empty folder. Even seeds run Raft, odd ones NOPaxos. In the simulator, every third
+    has small disks. Raises :class:`Broken`, whose notes have what the operator did."""
     seed, ordering = Seed(number), (RAFT, NOPAXOS)[number % 2]
     story: list[str] = []
     began: list[float] = []
@@ -230,7 +234,9 @@ def run_seed(number: int, setting: Setting, folder: Path, echo: Callable[[str], 
     async def in_simulation(trace: Trace) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(heap.run)
-            site = SimulatedSite(seed, heap, trace, nursery, ordering=ordering, folder=folder)
+            site = SimulatedSite(
+                seed, heap, trace, nursery, ordering=ordering, folder=folder, has_small_disks=number % 3 == 2
+            )
             await Operator(site, seed.stream("operator"), setting, say).run()
             nursery.cancel_scope.cancel()
 
@@ -243,8 +249,11 @@ def run_seed(number: int, setting: Setting, folder: Path, echo: Callable[[str], 
                 with logged(trace):
                     run_decided(seed.stream("schedule"), heap, partial(in_simulation, trace))
         for file in sorted(folder.glob("n*.log")):
-            if "Traceback" in file.read_text(errors="replace"):
+            text = file.read_text(errors="replace")
+            if "Traceback" in text:
                 raise Broken(f"{file.name} has a traceback")
+            if "the disk is full" in text and not setting.is_real:
+                raise Broken("a copy has filled a disk")
     except Exception as error:
         cause = leaf(error)
         cause.add_note("\n".join(story))

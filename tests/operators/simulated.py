@@ -33,6 +33,16 @@ from tests.operators.site import CLIENT_PORT, PEER_PORT, Host, Ran, run_here
 
 PROCESSES_MAX: Final = 3
 LOOK_S: Final = 0.5
+MIB: Final = 1 << 20
+SMALL_DISK_BYTES: Final = 20 * MIB
+_RESERVE_BYTES: Final = SMALL_DISK_BYTES // 4
+_ON_SMALL_DISKS: Final = EngineSettings(
+    log_tail_bytes=32 << 10,
+    unclaimed_bytes=16 << 10,
+    snapshot_bytes_a_second=MIB // 2,
+    move_bytes_a_second=MIB // 4,
+)
+"""Sizes and rates shrink with the disks."""
 
 
 class _Directory(Record):
@@ -65,10 +75,21 @@ class SimulatedSite:
     """See :class:`~tests.operators.site.Site`."""
 
     def __init__(
-        self, seed: Seed, heap: TrioHeap, trace: Trace, nursery: trio.Nursery, *, ordering: str, folder: Path
+        self,
+        seed: Seed,
+        heap: TrioHeap,
+        trace: Trace,
+        nursery: trio.Nursery,
+        *,
+        ordering: str,
+        folder: Path,
+        has_small_disks: bool = False,
     ) -> None:
         """``folder`` gets a directory without data for each host."""
         self.ordering: Final = ordering
+        self.has_small_disks: Final = has_small_disks
+        self.spare_of_new = SMALL_DISK_BYTES
+        """How much of a new small disk is free, beyond the reserve."""
         self._seed: Final = seed
         self._heap: Final = heap
         self._trace: Final = trace
@@ -105,6 +126,23 @@ class SimulatedSite:
         near, far = ([_address(name, at + 1) for at in range(PROCESSES_MAX)] for name in (one, other))
         pairs = [*product(near, far), *product(far, near)]
         (self._internet.cut if is_cut else self._internet.open)(pairs)
+
+    def disk_of(self, name: str) -> Disk:
+        """The disk of a host's first process."""
+        return self._directories[name][1].disk
+
+    def fill(self, name: str, spare: int) -> None:
+        """Another program takes space on a host's small disks, until ``spare`` bytes are left beyond the
+        reserve."""
+        for directory in self._directories.get(name, {}).values():
+            _fill(directory.disk, spare)
+
+    def free(self, name: str, size: int) -> bool:
+        """Deletes that much of other programs' files on a host. Returns whether there were any."""
+        disks = [one.disk for one in self._directories.get(name, {}).values() if one.disk.foreign_bytes]
+        for disk in disks:
+            disk.foreign_bytes = max(0, disk.foreign_bytes - size)
+        return bool(disks)
 
     def take_disk(self, name: str, number: int) -> Any:
         if number == 1:
@@ -188,6 +226,9 @@ class SimulatedSite:
         own = directories.setdefault(number, _Directory(self._random.randbytes(16), self.ordering))
         if own.removed:
             return
+        if self.has_small_disks and not own.disk.size_bytes:
+            own.disk.size_bytes = SMALL_DISK_BYTES
+            _fill(own.disk, self.spare_of_new)
         network = self._internet.host(_address(host.name, number))
         platform = SimPlatform(
             self._heap,
@@ -230,12 +271,17 @@ class SimulatedSite:
             labels=(("zone", host.zone),) if host.zone else None,
             clients_max=1000,
             owns_process=False,
-            engine=EngineSettings(
+            engine=replace(
+                _ON_SMALL_DISKS if self.has_small_disks else EngineSettings(),
                 leaves=number > host.processes,
                 grow_after_s=float(host.grow_after_s or EngineSettings().grow_after_s),
             ),
             siblings=siblings,
         )
+
+
+def _fill(disk: Disk, spare: int) -> None:
+    disk.foreign_bytes += max(0, disk.free_bytes - _RESERVE_BYTES - spare)
 
 
 def _address(name: str, number: int) -> str:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from tests.operators.hosts import ZONES, Hosts
 from tests.operators.promises import Writes, check_copied, check_drained, describe
 from tests.operators.real import RealSite
-from tests.operators.simulated import PROCESSES_MAX, SimulatedSite
+from tests.operators.simulated import MIB, PROCESSES_MAX, SimulatedSite
 from tests.operators.site import Broken, Host
 
 HOSTS_MAX: Final = 5
@@ -84,6 +84,15 @@ async def _cut(now: Moment) -> None:
     hosts.say(f"the link between {' and '.join(sorted(pair))} fails")
     hosts.cuts.add(pair)
     hosts.site.set_cut(*sorted(pair), is_cut=True)
+
+
+def fill_disks(hosts: Hosts) -> None:
+    """Other programs leave too little for the largest copies on some disks, and on those of new hosts."""
+    assert isinstance(hosts.site, SimulatedSite)
+    for name in hosts.all:
+        if hosts.random.random() < 0.5:
+            hosts.site.fill(name, hosts.random.randint(MIB, 4 * MIB))
+    hosts.site.spare_of_new = hosts.random.randint(MIB, 4 * MIB)
 
 
 async def _upgrade(now: Moment) -> None:

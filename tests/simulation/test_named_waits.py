@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from functools import partial
 from importlib import import_module
 from pathlib import Path
 from pkgutil import iter_modules
@@ -11,15 +9,11 @@ from pkgutil import iter_modules
 import pytest
 import trio
 
-from quorate.bench.verify.streams.run import logged
-from quorate.bench.verify.streams.schedule import TrioHeap, run_decided
-from quorate.bench.verify.world.clock import Seed, Trace
 from quorate.ops.cli import common
 from quorate.ops.cli.exits import CONDITION
-from quorate.shards.replica.system.orderings import RAFT
 from tests.operators.hosts import Hosts
 from tests.operators.run import NOTICE_S
-from tests.operators.simulated import SimulatedSite
+from tests.operators.scenes import play
 
 COMMANDS = (
     "rebalance",
@@ -51,27 +45,6 @@ COMMANDS = (
     "role ls",
     "snapshot save {folder}/backup",
 )
-
-
-def play(folder: Path, nodes: int, scene: Callable[[Hosts], Awaitable[None]]) -> None:
-    """Runs a scene on a new simulated cluster."""
-    seed, heap = Seed(0), TrioHeap()
-
-    async def run(trace: Trace) -> None:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(heap.run)
-            site = SimulatedSite(seed, heap, trace, nursery, ordering=RAFT, folder=folder)
-            hosts = Hosts(site, seed.stream("operator"), print)
-            for host in [hosts.new() for _ in range(nodes)]:
-                host.founders, host.zone = list(hosts.all), ""
-                await site.start(host)
-            assert not (await hosts.run("status", "--wait", "60s")).code
-            await scene(hosts)
-            nursery.cancel_scope.cancel()
-
-    trace = Trace(heap, None)
-    with logged(trace):
-        run_decided(seed.stream("schedule"), heap, partial(run, trace))
 
 
 async def kill(hosts: Hosts, *names: str) -> None:

@@ -38,6 +38,7 @@ ROOMS: Final = {
     "shards/storage": ("store", "database"),
     "shards/engine": (
         "context.py",
+        "copying",
         "snapshots",
         "access",
         "watches",

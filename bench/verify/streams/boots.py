@@ -28,6 +28,7 @@ from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import Batch, StoreFailed
 from quorate.shards.runtime.process.config import NodeConfig, NodeFailed
+from quorate.shards.storage.store.space import DiskSpace
 from quorate.shards.storage.store.syncer import EventLoop
 
 CLIENT_PORT: Final = 7400
@@ -191,7 +192,10 @@ class SimPlatform:
 
     @contextmanager
     def open_store(self, config: NodeConfig) -> Iterator[NodeStore]:
-        yield NodeStore(self._record, _Store(self, self._disk, self._wrote), self._start_syncer)
+        disk, space = self._disk, None
+        if disk.size_bytes:
+            space = DiskSpace(config.data, measure=lambda _: (disk.free_bytes, disk.size_bytes))
+        yield NodeStore(self._record, _Store(self, disk, self._wrote), self._start_syncer, space)
 
     def _start_syncer(self, loop: EventLoop, synced: SyncDone, failed: SyncFailed) -> _Syncer:
         self.syncer = _Syncer(

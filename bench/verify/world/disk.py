@@ -217,13 +217,16 @@ class Disk:
         "_checks_votes",
         "_rows_behind",
         "_stalled",
+        "_used",
         "_waiting",
         "damaged",
         "durable",
+        "foreign_bytes",
         "live",
         "notes",
         "pending",
         "refusing",
+        "size_bytes",
         "sync_fails",
         "written",
     )
@@ -246,9 +249,22 @@ class Disk:
         """Whether the next sync fails."""
         self.damaged = False
         """Whether checksums fail, which the next start finds out."""
+        self.size_bytes = 0
+        """0: it has no limit. Otherwise nodes see how much is free, but no write fails."""
+        self.foreign_bytes = 0
+        """The space that other programs take."""
+        self._used = 0, 0
+        """``written`` at the last look, and the size of the content then."""
         self._stalled = False
         self._waiting: list[Action] = []
         """Completions of stalled syncs."""
+
+    @property
+    def free_bytes(self) -> int:
+        """The free space of a disk with a limit."""
+        if self._used[0] != self.written:
+            self._used = self.written, self.live.size()
+        return self.size_bytes - self.foreign_bytes - self._used[1]
 
     def set_stalled(self, stalled: bool) -> None:
         """Stalls syncs, or completes the stalled ones."""
@@ -373,6 +389,9 @@ class SimStore:
 
     def state_snapshot(self, group: GroupId, epoch: int) -> StateView:
         return self._disk.live.state(group, epoch).copy()
+
+    def stored_bytes_max(self, group: GroupId, epoch: int) -> int:
+        return self._disk.live.state(group, epoch).size
 
 
 class SimSyncer:

@@ -46,11 +46,13 @@ def scan_rows(
 class Rows:
     """One group's rows in one epoch, in order, with their running hash."""
 
-    __slots__ = ("rows", "sum")
+    __slots__ = ("rows", "size", "sum")
 
-    def __init__(self, rows: Iterable[tuple[bytes, bytes]] = (), total: int = 0) -> None:
+    def __init__(self, rows: Iterable[tuple[bytes, bytes]] = (), total: int = 0, size: int = 0) -> None:
         self.rows: SortedDict[bytes, bytes] = SortedDict(rows)
         self.sum = total
+        self.size = size
+        """The bytes of all keys and values."""
 
     def set(self, key: bytes, value: bytes | None) -> None:
         """Sets the row, or removes it if ``value`` is None."""
@@ -58,10 +60,12 @@ class Rows:
         total = self.sum
         if former is not None:
             total -= row_sum(key, former)
+            self.size -= len(key) + len(former)
         if value is None:
             self.rows.pop(key, None)
         else:
             total += row_sum(key, value)
+            self.size += len(key) + len(value)
             self.rows[key] = value
         self.sum = total & _SUM_MASK
 
@@ -74,6 +78,7 @@ class Rows:
             new = {key: value for key, value in rows.items() if value is not None}
             self.rows.update(new)
             self.sum = sum(starmap(row_sum, new.items())) & _SUM_MASK
+            self.size = sum(map(len, new)) + sum(map(len, new.values()))
 
     def drop(self, first: bytes, last: bytes) -> None:
         """Removes the rows from ``first`` to ``last``, both included."""
@@ -92,7 +97,7 @@ class Rows:
 
     def copy(self) -> Rows:
         """An independent copy."""
-        return Rows(self.rows.items(), self.sum)
+        return Rows(self.rows.items(), self.sum, self.size)
 
 
 class Log:
@@ -210,6 +215,11 @@ class Image:
         if rows is None:
             rows = self.rows[group, epoch] = Rows()
         return rows
+
+    def size(self) -> int:
+        """The bytes of all rows and log entries."""
+        logged = sum(len(entry.data) for log in self.logs.values() for entry in log.stored)
+        return logged + sum(rows.size for rows in self.rows.values())
 
     def destroy(self, replica: ReplicaIdentity) -> None:
         """Removes everything of a replica but its rows of state, and leaves a tombstone."""

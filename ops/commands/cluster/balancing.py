@@ -50,6 +50,7 @@ from quorate.ops.commands.cluster.waits import changing, reading
 from quorate.primitives.levels import LEVEL
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import BalancePlan, Cluster
+from quorate.shards.engine.health.copying import about_room
 
 app: Final = App("cluster", help="Cluster-wide settings: feature level, replicas, timing, leader zone.")
 app.command(replicas)
@@ -97,7 +98,7 @@ async def rebalance(
             notice(f"these are only the first {len(plan['steps'])} steps")
         if moving := cluster["changing_groups"]:
             notice(f"replicas are still moving in {moving} of the groups: see `quorate status`")
-        elif not plan["steps"]:
+        elif not _tell_lacks(cluster) and not plan["steps"]:
             notice("the cluster is balanced: there is nothing to do")
         return await write_result(common.write, Rows(["step"], [{"step": step} for step in plan["steps"]]))
     unfinished = "the cluster is still being balanced; `quorate pause` stops that"
@@ -110,6 +111,15 @@ async def _even(client: Client) -> None:
 
     await wait_until(client, "slots moved", lambda now: now["slots_left"], is_even)
     await move_leaderships(client)
+    _tell_lacks(await administer(client, "cluster"))
+
+
+def _tell_lacks(cluster: Cluster) -> bool:
+    """Names the nodes whose disks keep the replicas from being even. Returns whether there are any."""
+    findings = about_room([], cluster)
+    for finding in findings:
+        notice(f"{finding.text} {finding.details}")
+    return bool(findings)
 
 
 async def pause(*, common: CommonOptions = DEFAULTS) -> int:

@@ -199,9 +199,9 @@ class Condition:
         parts = _PARTS_ON_DATABASE if "database" in status else _PARTS
         return {
             "health": [
-                {"weight": one.weight, "text": one.text, "more": one.more} for one in self._overview.health
+                {"weight": one.weight, "text": one.text, "more": one.details} for one in self._overview.health
             ],
-            "awaited": [f"{reason.text} {reason.more}" for reason in self._overview.awaited],
+            "awaited": [f"{reason.text} {reason.details}" for reason in self._overview.awaited],
             "running": connected,
             "led": {
                 "groups": len(self._overview.led),

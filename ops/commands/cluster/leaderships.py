@@ -1,4 +1,4 @@
-"""Waits until leaderships are where they belong, for ``quorate rebalance`` and ``member drain``.
+"""Counts leaderships, and waits until they are where they belong, for ``rebalance`` and ``member drain``.
 
 Leaders hand over by themselves, but slowly, and for minutes not at all if they have just done so. That
 protects a cluster from a node that keeps failing. An operator who asks for balance should not wait for it.
@@ -6,6 +6,7 @@ protects a cluster from a node that keeps failing. An operator who asks for bala
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
@@ -26,6 +27,7 @@ from quorate.shards.replica.system.hosts import host_of_node
 
 LOOK_S: Final = 0.25
 ANSWER_S: Final = 4.0
+COUNT_S: Final = 1.0
 MOVED_AT_ONCE: Final = 16
 """The calls of a group wait for a moment while its leadership moves."""
 
@@ -76,6 +78,20 @@ async def until_drained(client: Client, host: str) -> list[int]:
                 else:
                     return led
             await trio.sleep(LOOK_S)
+
+
+async def count_led(client: Client, cluster: Cluster) -> dict[int, int]:
+    """Returns how many data groups each node leads. Followers tell that of a leader that does not answer."""
+    connected = [node["node"] for node in cluster["nodes"] if node["connected"]]
+    answers = (await Observer(SessionIds()).look(client, connected, COUNT_S)).answers
+    replicas = [replica for answer in answers.values() for replica in answer["status"]["groups"]]
+    latest = {
+        replica["group"]: replica["leader"]
+        for replica in sorted(replicas, key=lambda replica: replica["term"])
+        if replica["group"] != SYSTEM_GROUP and replica["leader"] in connected
+    }
+    counts = Counter(latest.values())
+    return {node["node"]: counts[node["node"]] for node in cluster["nodes"]}
 
 
 def _led_by(nodes: set[int], answers: Mapping[int, NodeObservation]) -> list[int]:

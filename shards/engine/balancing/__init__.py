@@ -4,6 +4,7 @@
 - ``rules.py``: the rules for a group's voters, by which ``status`` judges what the planner has not repaired
 - ``majorities.py``: which groups lack a majority, for the steps that give a node up
 - ``nodes.py``: each node's replicas and load, and which node should get the next replica
+- ``disks.py``: which nodes have no room for a group
 - ``leaderships.py``, ``slots.py``: the planner's parts for preferred leaders and for slots
 - ``steps.py``: the planner's input and output types
 - ``balancer.py``: runs the planner and logs its steps

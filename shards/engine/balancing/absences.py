@@ -38,20 +38,25 @@ def plan_absences(state: ClusterState, seen: Observations) -> list[Step]:
             return [_step(absent - {node}, f"{name} is back, so it gets replicas again")]
         if not after_s:
             return [_step(absent - {node}, f"{name} no longer counts as absent: copy-after is off")]
-    if not after_s or not seen.away_s:
+    due = {node for node, left_s in copy_in_s(state, seen).items() if not left_s}
+    if not due:
         return []
+    names = ", ".join([state.shard_map.nodes[node].name for node in sorted(due)])
+    return [_step(absent | due, f"other nodes get the replicas of {names}: down for {after_s:g} s")]
+
+
+def copy_in_s(state: ClusterState, seen: Observations) -> dict[NodeId, float]:
+    """Returns the nodes that will count as absent if they stay down, each with the seconds until then."""
+    after_s = copy_after_s(state)
+    if not after_s or not seen.away_s:
+        return {}
     uses = uses_of(state, seen)
     down = [use for use in uses.values() if use.takes_replicas and not use.is_up]
     if len({use.host for use in down}) > 1:
-        return []  # A zone or the network may have failed, and the rest may have no room for so much data.
-    if any(use.takes_replicas and use.is_up and use.id in seen.without_room for use in uses.values()):
-        return []  # A full disk would stop writes, which a missing copy does not.
-    due = [use for use in down if seen.away_s[use.id] >= after_s]
-    if not any(_can_be_copied(state, uses, use.id) for use in due):
-        return []
-    names = ", ".join([use.name for use in due])
-    reason = f"other nodes get the replicas of {names}: down for {after_s:g} s"
-    return [_step(absent | {use.id for use in due}, reason)]
+        return {}  # A zone or the network may have failed, and the rest may have no room for so much data.
+    if not any(_can_be_copied(state, uses, use.id) for use in down):
+        return {}
+    return {use.id: max(0.0, after_s - seen.away_s[use.id]) for use in down}
 
 
 def _can_be_copied(state: ClusterState, uses: dict[NodeId, NodeUse], node: NodeId) -> bool:

@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.primitives.errors import ProtocolError
-from quorate.primitives.levels import LEVEL_OF_CHANGES, LEVEL_OF_COPIES, LEVEL_OF_DRAINS
+from quorate.primitives.levels import LEVEL_OF_CHANGES, LEVEL_OF_CLAIMS, LEVEL_OF_DRAINS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.engine.balancing.delays import decode_delays
 from quorate.shards.engine.balancing.growth import Growth
@@ -20,6 +19,7 @@ from quorate.shards.engine.balancing.slots import SlotPlanner
 from quorate.shards.engine.balancing.slow_nodes import SlowNodes, plan_drain
 from quorate.shards.engine.balancing.steps import Limits, Observations, Step
 from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.copying.wire import RoomReport, decode_room, encode_room
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.messages.wire import SectionKind, section
@@ -28,12 +28,15 @@ from quorate.shards.replica.system.state import ClusterState, Setting
 IDLE_MS: Final = 30_000
 """The interval between plans while the cluster needs no change."""
 AWAY_MS: Final = 5000
-"""The interval between plans while a node is down (a spare may have to replace it), or while a replica is
-being copied."""
+"""The interval between plans while a node is down (a spare may have to replace it), while a replica is
+being copied, or while a disk lacks room."""
 BUSY_MS: Final = 3000
 """Time after the last change until the balancer is idle."""
 JUDGE_MS: Final = 2000
 """Interval between judgements of which nodes are slow."""
+SIZE_KEPT_MS: Final = 600_000
+"""The size of a group that was too large for a node counts for this long. It may have shrunk by then, so the
+planner tries again."""
 GROUPS_FOR_ONE_MORE: Final = 250
 """The limit on replicas that a node receives at once grows by one for every this many groups in the
 cluster."""
@@ -50,17 +53,22 @@ class Balancer:
         *,
         unfinished: Callable[[], list[GroupId]],
         growth: Growth,
+        room: Callable[[], RoomReport | None],
     ) -> None:
         """``unfinished`` returns the groups that this node leads and whose membership does not match their
-        placement yet. ``growth`` decides when the number of groups doubles automatically."""
+        placement yet. ``growth`` decides when the number of groups doubles automatically. ``room``
+        describes this node's disk."""
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
         self._connected: Final = context.connected_peers
         self._working: Final = context.working_peers
         self._disk: Final = context.disk
-        self._without_room: Final[set[NodeId]] = set()
-        """The peers that last reported too little disk space for further replicas."""
+        self._levels: Final = context.forwarding.levels
+        self._room: Final = room
+        self._rooms: dict[NodeId, RoomReport] = {}
+        self._sizes: dict[GroupId, tuple[int, int]] = {}
+        """For each group that was too large for a node: its size, and when that was last reported."""
         self._send: Final = context.outbox.peer
         self._log_info: Final = context.outbox.log_info
         self._settings: Final = context.settings
@@ -92,15 +100,15 @@ class Balancer:
 
     def asked(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Answers a request for reports from ``node``, the leader of group 0. Sends the voters and load of
-        the groups that this node leads, any reason not to double the number of groups, and whether the disk
-        has room for more replicas."""
+        the groups that this node leads, any reason not to double the number of groups, and the room on its
+        disk."""
         for report in self._reporter.reports(now_ms, self._unfinished()):
             self._send(node, Priority.LOG, section(SectionKind.REPORT, report))
         if obstacle := self._growth.report(now_ms, self._cluster.state):
             self._send(node, Priority.LOG, section(SectionKind.OBSTACLE, obstacle))
-        cluster = self._cluster.state
-        if cluster is not None and cluster.level >= LEVEL_OF_COPIES:
-            self._send(node, Priority.LOG, section(SectionKind.ROOM, bytes([self._disk.has_room])))
+        room, levels = self._room(), self._levels.get(node)
+        if room is not None and levels is not None and levels.know(LEVEL_OF_CLAIMS):
+            self._send(node, Priority.LOG, encode_room(room))
 
     def report_delays(self, now_ms: int, report: bytes) -> None:
         """Sends this node's disk and CPU latency report to the leader of group 0."""
@@ -130,22 +138,20 @@ class Balancer:
         self._slow.reported(now_ms, node, decode_delays(payload))
 
     def room_reported(self, now_ms: int, node: NodeId, payload: bytes) -> None:
-        """Records whether a node has disk space for further replicas. Raises ProtocolError."""
-        if len(payload) != 1:
-            raise ProtocolError("a malformed ROOM section")
-        if payload[0]:
-            self._without_room.discard(node)
-        else:
-            self._without_room.add(node)
+        """Records the room on a node's disk. Raises ProtocolError."""
+        self._note_room(now_ms, node, decode_room(payload))
+
+    def _note_room(self, now_ms: int, node: NodeId, report: RoomReport) -> None:
+        self._rooms[node] = report
+        for group, size in report.refused.items():
+            self._sizes[group] = size, now_ms
 
     def observations(self, now_ms: int) -> Observations:
         """Returns what this leader has observed, as input for the planner. A group's load is the lower of its
         last two reports, so short spikes are ignored."""
         away_s = {node: (now_ms - since_ms) / 1000 for node, since_ms in self._away.items()}
         load = {group: min(pair) for group, pair in self._load.items() if min(pair)}
-        without_room, full = set(self._without_room), set(self._disk.of_peers)
-        if not self._disk.has_room:
-            without_room.add(self._node)
+        full = set(self._disk.of_peers)
         if self._disk.shortage:
             full.add(self._node)
         return Observations(
@@ -154,7 +160,8 @@ class Balancer:
             load,
             slow=self._slow.causes,
             calm_s=self._slow.calm_s,
-            without_room=frozenset(without_room | full),
+            rooms=self._rooms,
+            sizes={group: size for group, (size, _) in self._sizes.items()},
             full=frozenset(full),
         )
 
@@ -215,7 +222,8 @@ class Balancer:
         else:
             self._is_idle = True
             is_changing = 0 in self._voters.values()
-            self._next_ms = now_ms + (AWAY_MS if self._away or is_changing else IDLE_MS)
+            is_cramped = self._sizes or any(one.room.lacks_for_replica(0) for one in self._rooms.values())
+            self._next_ms = now_ms + (AWAY_MS if self._away or is_changing or is_cramped else IDLE_MS)
 
     def _forget(self) -> None:
         """Resets the planning state, because this node no longer plans for the cluster."""
@@ -225,7 +233,7 @@ class Balancer:
             self._asked = False
             self._next_ms = 0
             self._slow.forget()
-            self._away, self._voters, self._load = {}, {}, {}
+            self._away, self._voters, self._load, self._rooms, self._sizes = {}, {}, {}, {}, {}
 
     def _nodes_away(self, cluster: ClusterState) -> list[NodeId]:
         return [node for node in cluster.members if node != self._node and node not in self._working]
@@ -244,6 +252,10 @@ class Balancer:
             self._load = {
                 group: reported for group, reported in self._load.items() if group in cluster.placements
             }
+        self._rooms = {node: report for node, report in self._rooms.items() if node in self._connected}
+        self._sizes = {group: kept for group, kept in self._sizes.items() if now_ms - kept[1] < SIZE_KEPT_MS}
+        if (room := self._room()) is not None:
+            self._note_room(now_ms, self._node, room)
         for node in self._connected:
             self._send(node, Priority.LOG, section(SectionKind.REPORT_ASK, b""))
         for report in self._reporter.reports(now_ms, self._unfinished()):

@@ -185,15 +185,16 @@ class Candidates:
         uses: dict[NodeId, NodeUse],
         without: NodeId | None,
         central: NodeUse | None,
+        cramped: Sequence[NodeId] = (),
     ) -> NodeUse | None:
         """Returns the best node for a group's new replica, or None if no node can receive it now. ``without``
-        is the node whose replica is being replaced, if any.
+        is the node whose replica is being replaced, if any. The nodes in ``cramped`` have no room for it.
 
         Only the zones that give the group the best fault tolerance are considered. Within them, the order of
         preference is: the node that leads all groups (``central``), the node that was chosen to replace
         ``without``, the zone with the fewest replicas, the emptiest node.
         """
-        taken = barred(placed, uses, without)
+        taken = [*barred(placed, uses, without), *cramped]
         staying = [
             replica for replica in placed if replica.node != without and replica.role != ReplicaRole.LEAVING
         ]

@@ -5,6 +5,7 @@ Planning converges: every step improves the cluster by a fixed order of prioriti
 it. The priorities are: lost and leaving nodes replaced, as many replicas as wanted, zones, number of replicas
 on each node, leaderships, load. A group's replicas change only while the group keeps a quorum of connected
 nodes. No host gets two voters of a group, and if a host has two, the planner removes one of them.
+A new replica goes only to a node with room for it (``disks.py``).
 
 Of the possible steps, the planner takes the step that gives the group the best fault tolerance
 (``survival.py``). Replicas change one at a time, or in pairs if that is safer: in three zones, three and five
@@ -20,6 +21,7 @@ from quorate.primitives.levels import LEVEL_OF_COPIES
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.balancing.absences import plan_absences
+from quorate.shards.engine.balancing.disks import Disks, Lack, tight_nodes
 from quorate.shards.engine.balancing.leaderships import even_out_leaderships
 from quorate.shards.engine.balancing.majorities import without_majority
 from quorate.shards.engine.balancing.nodes import (
@@ -64,6 +66,15 @@ def plan(state: ClusterState, seen: Observations, limits: Limits) -> list[Step]:
 def plan_members(state: ClusterState, seen: Observations, limits: Limits) -> list[Step]:
     """Returns the next steps for nodes, replicas and leaderships, but not for slots."""
     return [*_plan_nodes(state, seen), *(plan_absences(state, seen) or _Planner(state, seen, limits).steps())]
+
+
+def lacking_room(state: ClusterState, seen: Observations) -> list[Lack]:
+    """Returns the nodes that would get replicas if their disks had room."""
+    if not tight_nodes(seen):
+        return []
+    planner = _Planner(state, seen, Limits())
+    planner.steps()
+    return planner.disks.lacks()
 
 
 def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
@@ -198,6 +209,7 @@ class _Planner:
         "_steps",
         "_stuck",
         "_wanted",
+        "disks",
     )
 
     def __init__(self, state: ClusterState, seen: Observations, limits: Limits) -> None:
@@ -205,6 +217,7 @@ class _Planner:
         self._seen: Final = seen
         self._limits: Final = limits
         self._nodes: Final[dict[NodeId, NodeUse]] = uses_of(state, seen)
+        self.disks: Final = Disks(seen, self._nodes)
         self._steps: Final[list[Step]] = []
         self._changed: Final[dict[GroupId, Placed]] = {}
         """Placements that this plan changes."""
@@ -214,7 +227,7 @@ class _Planner:
         """The groups that need no repair and have no change in progress, and so may be rebalanced."""
         self._stuck: Final[list[tuple[GroupId, PlacedReplica]]] = []
         """The groups whose membership change cannot finish, each with the new replica whose node is
-        unavailable."""
+        unavailable or has no room."""
         self._wanted: Final = replicas_wanted(state)
         active = {use.host for use in self._nodes.values() if use.state == NodeState.ACTIVE}
         lost = {use.host for use in self._nodes.values() if use.state == NodeState.LOST}
@@ -260,7 +273,7 @@ class _Planner:
                     good += 1
             if changing or (voters is not None and voters.get(group) != total):
                 nodes[newest.node].incoming += 1
-                if newest.role == ReplicaRole.VOTER and self._is_stuck(newest.node):
+                if newest.role == ReplicaRole.VOTER and self._is_stuck(group, newest.node):
                     self._stuck.append((group, newest))
                 else:
                     self._count_second_newest(group, placed, newest)
@@ -278,7 +291,7 @@ class _Planner:
             second = max(others)
             if second.replica + 1 == newest.replica:
                 self._nodes[second.node].incoming += 1
-            if self._is_stuck(second.node):
+            if self._is_stuck(group, second.node):
                 self._stuck.append((group, second))
 
     def _sharing_a_host(self, placed: Sequence[PlacedReplica]) -> list[PlacedReplica]:
@@ -303,11 +316,15 @@ class _Planner:
     def _is_down(self, replica: PlacedReplica) -> bool:
         return not self._nodes[replica.node].is_up
 
-    def _is_stuck(self, node: NodeId) -> bool:
-        """Whether to give up a new replica on this node, because the node has been down too long or is no
-        longer active. A node that is being removed may be unable to take the data, and would only have to
-        hand it over again."""
-        return self._seen.away_s.get(node, 0) >= STUCK_AFTER_S or self._nodes[node].state != NodeState.ACTIVE
+    def _is_stuck(self, group: GroupId, node: NodeId) -> bool:
+        """Whether to give up a group's new replica on this node, because the node has been down too long, has
+        no room for it, or is no longer active. A node that is being removed may be unable to take the data,
+        and would only have to hand it over again."""
+        return (
+            self._seen.away_s.get(node, 0) >= STUCK_AFTER_S
+            or self.disks.has_refused(node, group)
+            or self._nodes[node].state != NodeState.ACTIVE
+        )
 
     def _find_central(self) -> NodeUse | None:
         """Returns the node that should lead all groups, if the cluster is configured to keep all leaders on
@@ -330,7 +347,7 @@ class _Planner:
             placed = self._state.placements[group]
             if self._is_full:
                 break
-            use = self._target(placed, newest)
+            use = self._target(group, placed, newest)
             if use is None:
                 self._withdraw(group, placed, newest)
             else:
@@ -533,7 +550,7 @@ class _Planner:
         placed = self._state.placements[group]
         for replica in placed:
             if self._nodes[replica.node].is_absent and len(placed) <= self._wanted:
-                use = self._target(placed, replica)
+                use = self._target(group, placed, replica)
                 if use is not None:
                     self._replace(group, placed, replica, use)
                     return
@@ -543,7 +560,7 @@ class _Planner:
         good = [replica for replica in placed if replica not in bad]
         old = bad[0] if bad else None
         if len(good) < self._wanted:
-            use = self._target(placed, old)
+            use = self._target(group, placed, old)
             if use is not None:
                 if old is None:
                     self._grow(group, placed, use)
@@ -572,12 +589,16 @@ class _Planner:
             self._nodes[replica.node].state == NodeState.LOST and self._active < self._wanted
         ), replica.replica
 
-    def _target(self, placed: Placed, old: PlacedReplica | None) -> NodeUse | None:
+    def _target(self, group: GroupId, placed: Placed, old: PlacedReplica | None) -> NodeUse | None:
         """Returns the best node for a new replica of the group with the placement ``placed``, or None if no
         node can receive one now. ``old`` is the replica that is to be replaced, if any."""
-        return self._candidates.best_for(
-            placed, self._nodes, None if old is None else old.node, self._central
-        )
+        without, cramped = None if old is None else old.node, self.disks.cramped(group)
+        use = self._candidates.best_for(placed, self._nodes, without, self._central, cramped)
+        if use is None and cramped:
+            wanted = self._candidates.best_for(placed, self._nodes, without, self._central)
+            if wanted is not None and wanted.id in cramped:
+                self.disks.note(wanted.id, group, is_needed=True)
+        return use
 
     def _grow(self, group: GroupId, placed: Placed, first: NodeUse) -> None:
         """Plans a further replica of the group, on the node ``first``. If that alone would lower the group's
@@ -588,7 +609,7 @@ class _Planner:
         if not may_pair or self._survival(grown) >= self._survival(placed):
             self._replace(group, placed, None, first)
             return
-        second = self._target(grown, None)
+        second = self._target(group, grown, None)
         if second is None:
             return  # The group waits until a node can receive the second replica.
         reason = f"group {group} gets replicas on {first.name} and {second.name}"
@@ -720,28 +741,35 @@ class _Planner:
     def _even_out(self, group: GroupId, placed: Placed) -> None:
         """Plans the one replica move that most improves the group's spread over zones, or else the balance
         between nodes. Does nothing if no move helps."""
-        nodes, candidates, central = self._nodes, self._candidates, self._central
-        taken = [replica.node for replica in placed]
         if self._spare_voters(placed) < (len(placed) - 1) // 2:
             return  # One of its nodes is down.
-        if central is not None and central.id not in taken:
-            if central.zone in candidates.by_zone and central in candidates.by_zone[central.zone]:
-                beside = [replica for replica in placed if replica.node in central.neighbours]
-                self._replace(group, placed, beside[0] if beside else self._surplus(placed, central), central)
-            return
+        cramped = self.disks.cramped(group)
+        move = self._best_move(placed, cramped)
+        if move is not None:
+            self._replace(group, placed, move[0], move[1])
+        elif cramped and (wanted := self._best_move(placed, [])) is not None:
+            self.disks.note(wanted[1].id, group, is_needed=False)
+
+    def _best_move(self, placed: Placed, cramped: list[NodeId]) -> tuple[PlacedReplica, NodeUse] | None:
+        """Returns the replica to move and its new node, which is not in ``cramped``. None: no move helps."""
+        nodes, candidates, central = self._nodes, self._candidates, self._central
+        if central is not None and all(replica.node != central.id for replica in placed):
+            if central.id in cramped or central not in candidates.by_zone.get(central.zone, ()):
+                return None
+            beside = [replica for replica in placed if replica.node in central.neighbours]
+            return beside[0] if beside else self._surplus(placed, central), central
         best: tuple[int, int] = (0, 1)
         chosen: tuple[PlacedReplica, NodeUse] | None = None
         better = self._better[tuple([nodes[replica.node].zone for replica in placed])]
         for replica, targets in zip(placed, better, strict=True):
             use = nodes[replica.node]
             if use is not central:
-                taken = barred(placed, nodes, replica.node)
+                taken = barred(placed, nodes, replica.node) + cramped
                 for zone, gain in targets:
                     target = candidates.best(zone, taken)
                     if target is not None and (gain, use.replicas - target.replicas) > best:
                         best, chosen = (gain, use.replicas - target.replicas), (replica, target)
-        if chosen is not None:
-            self._replace(group, placed, chosen[0], chosen[1])
+        return chosen
 
     def _lead_together(self, groups: list[GroupId], central: NodeUse) -> None:
         """Makes one node the preferred leader of all groups."""
@@ -759,10 +787,13 @@ class _Planner:
         """Chooses the nodes for the replicas of ``count`` new groups. Returns a list of nodes for each group,
         with the preferred leader first."""
         placements: list[list[NodeId]] = []
+        cramped = self.disks.cramped(GroupId(self._state.next_group))
         for _ in range(count):
             placed: Placed = ()
             for _ in range(min(self._wanted, self._active)):
-                use = self._target(placed, None)
+                # A new group is empty, so any node can take it. But its slots would wait for room.
+                use = self._candidates.best_for(placed, self._nodes, None, self._central, cramped)
+                use = use or self._candidates.best_for(placed, self._nodes, None, self._central)
                 if use is None:
                     break
                 placed = (*placed, PlacedReplica(_NEW, use.id))

@@ -7,6 +7,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.engine.copying.wire import RoomReport
 from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
 
 SPARE_AFTER_S: Final = 300
@@ -41,8 +42,10 @@ class Observations(NamedTuple):
     """The slow nodes, each with the cause."""
     calm_s: float = 0.0
     """The time since the balancer drained or undrained a host, or since the drained one was last slow."""
-    without_room: frozenset[NodeId] = frozenset()
-    """The nodes whose disks have no room for the replicas of a node that stays down."""
+    rooms: Mapping[NodeId, RoomReport] = MappingProxyType({})
+    """The room on the disk of each node that has reported it."""
+    sizes: Mapping[GroupId, int] = MappingProxyType({})
+    """The size of each group that has lately been too large for a node. Other sizes are not known."""
     full: frozenset[NodeId] = frozenset()
     """The nodes whose disks are full."""
 

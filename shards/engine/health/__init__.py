@@ -5,6 +5,7 @@ Frontends gather the facts and show the findings. The planner may import this fo
 - ``facts.py``, ``rates.py``: the input
 - ``readiness.py``: whether one node serves
 - ``copies.py``, ``progress.py``: whether each group could lose a host
+- ``copying.py``: how far copies of data are, and which disks lack room for them
 - ``waits.py``: which node a command is waiting for
 - ``reservations.py``: which group a stuck transaction is waiting for
 - ``wording.py``: the output

@@ -8,8 +8,9 @@ from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.wire.answers import Cluster
+from quorate.shards.engine.health.copying import about_moves
 from quorate.shards.engine.health.drains import about_drains
-from quorate.shards.engine.health.facts import Settings
+from quorate.shards.engine.health.facts import NodeRow, Settings
 from quorate.shards.engine.health.rates import GroupLoad
 from quorate.shards.engine.health.wording import Reason, by_host
 from quorate.shards.replica.system.hosts import ZONE
@@ -18,14 +19,13 @@ SURPLUS_GROUPS: Final = 4
 """If a cluster has shrunk and has at least this many groups per node, the status suggests removing groups."""
 
 
-def about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
+def about_changes(cluster: Cluster, nodes: Sequence[NodeRow], is_on_database: bool) -> list[Reason]:
     findings = about_drains(cluster)
     if cluster["paused"]:
         effect = "Slots are not evened out" if is_on_database else "Lost replicas are not replaced"
         findings.append(Reason("warning", "The balancer is paused.", f"{effect} until `quorate resume`."))
     if cluster["moves"]:
-        count = sum(move["slots"] for move in cluster["moves"])
-        findings.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
+        findings.append(about_moves(cluster, nodes))
     elif (cluster["balancing"] and not is_on_database) or cluster["slots_left"] or cluster["changing_groups"]:
         findings.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
     active = sum(node["state"] == "active" for node in cluster["nodes"])

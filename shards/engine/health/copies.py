@@ -37,13 +37,13 @@ def judge_copies(
     statuses = {node: answer["status"] for node, answer in answers.items()}
     leaderless = [group for group, is_led in led_groups(statuses, connected, replicas).items() if not is_led]
     misplaced, lacking = _misplaced(statuses), _lacking(statuses, replicas)
-    stuck = progress.stuck(now_s, None if cluster is None else cluster.get("election_s"))
+    election_s = None if cluster is None else cluster.get("election_s")
     incomplete = {
         *(group for _, group in lacking),
         *_cut(replicas, links_of(statuses)),
         *_at_risk(answers, replicas, misplaced),
         *leaderless,
-        *(group for groups in stuck.values() for group in groups),
+        *progress.late(now_s, election_s),
     }
     is_stuck = any(
         cluster is None or 2 * sum(node in connected for node in replicas[group]) <= len(replicas[group])
@@ -67,7 +67,7 @@ def judge_copies(
         misplaced=misplaced,
         incomplete=sorted(incomplete),
         is_stuck=is_stuck,
-        behind={names[node]: groups for node, groups in stuck.items()},
+        behind={names[node]: groups for node, groups in progress.stuck(now_s, election_s).items()},
         have_majorities=have_majorities,
         catching_up=catching_up,
     )

@@ -7,7 +7,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple, TypedDict
 
 from quorate.router.wire.answers import ClusterMember, DiskSpace
-from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup
+from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup, IncomingCopy
 from quorate.shards.engine.health.rates import NodeLoad
 
 LASTING_S: Final = 10.0
@@ -45,6 +45,8 @@ class NodeRow(NodeLoad):
     """The highest feature level that its release supports."""
     alarms: list[Alarm]
     differing: list[DifferingGroup]
+    copies: list[IncomingCopy]
+    lacking_bytes: int
     is_older: bool
     reached_by: list[str]
     """The nodes that report a connection to this node."""
@@ -72,7 +74,7 @@ class Copies(NamedTuple):
     is_stuck: bool = False
     """Whether a group cannot elect a leader until a node returns."""
     behind: Mapping[str, Sequence[int]] = MappingProxyType({})
-    """For each node's name: the groups in which its replica has failed to catch up for several election
+    """For each node's name: the groups in which its replica has made no progress for several election
     timeouts."""
     have_majorities: bool = False
     """Whether every group is known to have a majority on connected nodes."""

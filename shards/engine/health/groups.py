@@ -13,7 +13,9 @@ LAG_MAX: Final = 10_000
 """Entries that a replica may lack before it counts as a problem."""
 
 
-def about_groups(groups: Sequence[GroupLoad], leaderless: Sequence[int]) -> list[Reason]:
+def about_groups(
+    groups: Sequence[GroupLoad], leaderless: Sequence[int], nodes: Sequence[NodeRow]
+) -> list[Reason]:
     findings = []
     if leaderless:
         is_single = len(leaderless) == 1
@@ -25,7 +27,11 @@ def about_groups(groups: Sequence[GroupLoad], leaderless: Sequence[int]) -> list
                 "groups",
             )
         )
-    lagging = [group["group"] for group in groups if group["behind"] > LAG_MAX]
+    # A replica is far behind until its whole snapshot has arrived. Another finding says how far that is.
+    copied = {copy["group"] for node in nodes for copy in node["copies"] if copy["move"] is None}
+    lagging = [
+        group["group"] for group in groups if group["behind"] > LAG_MAX and group["group"] not in copied
+    ]
     if lagging:
         findings.append(
             Reason(
@@ -40,8 +46,8 @@ def about_groups(groups: Sequence[GroupLoad], leaderless: Sequence[int]) -> list
 
 def about_behind(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
     """Returns a warning for each node whose replicas are not catching up. ``behind`` maps nodes' names to the
-    affected groups. A node is skipped if the cause is already known: it reports a problem itself, or another
-    node cannot reach it."""
+    affected groups. A node is skipped if the cause is already known: it reports a problem or a lack of
+    room, or another node cannot reach it."""
     return [
         Reason(
             "warning",
@@ -51,5 +57,5 @@ def about_behind(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]]) 
             delays=True,
         )
         for node in nodes
-        if node["name"] in behind and not node["problems"] and not node["missed_by"]
+        if node["name"] in behind and not (node["problems"] or node["lacking_bytes"] or node["missed_by"])
     ]

@@ -99,22 +99,6 @@ def about_absent(cluster: Cluster) -> list[Reason]:
     ]
 
 
-def about_room(cluster: Cluster) -> list[Reason]:
-    """Reports the nodes whose lack of disk space keeps the balancer from copying the replicas of a node that
-    is down."""
-    without_room = cluster.get("without_room")
-    if not without_room or not cluster.get("copy_after_s"):
-        return []
-    absent = cluster.get("absent", ())
-    active = [node for node in cluster["nodes"] if node["state"] == "active" and node["name"] not in absent]
-    up = [node["name"] for node in active if node["connected"]]
-    names = [name for name in up if name in without_room]
-    if not names or len(up) == len(active) or len(set(map(host_of_node, up))) < cluster["replicas"]:
-        return []
-    text = f"The replicas of a node that stays down are not copied: there is no room on {join_names(names)}."
-    return [Reason("info", text, "Each disk needs as much free space as its node's data takes.", "nodes")]
-
-
 def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
     """Returns health findings about nodes that were given up as lost or are being removed, and whose replicas
     no other node can take. Also reports if groups have too few replicas as a result. ``leaderless`` lists the

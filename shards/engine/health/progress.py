@@ -1,7 +1,8 @@
 """Distinguishes a replica that lags briefly from a replica that is stuck.
 
 A single poll cannot do that, since both lack a few entries. So by a later poll, each replica must have
-applied what its group had committed at an earlier poll.
+applied what its group had committed at an earlier poll. One that fails is *late*. It is *stuck* only if it
+also gets no data: a large copy takes minutes, and a replica may wait behind the copies of other groups.
 """
 
 from __future__ import annotations
@@ -9,15 +10,25 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from quorate.primitives.wire.limits import ELECTION_MS
+from quorate.router.wire.status import NodeStatus
 from quorate.shards.engine.health.rates import Statuses, furthest_commits
 
 TIMEOUTS: Final = 4
-"""A replica counts as stuck if it lacks the same entries for this many election timeouts."""
+"""A replica counts as late if it lacks the same entries for this many election timeouts."""
 
 
 class _Debt(NamedTuple):
     commit: int
     since_s: float
+    applied: int
+    advanced_s: float
+    """When it last applied an entry, or its node or its leader last copied data."""
+
+
+def _copying(status: NodeStatus) -> object:
+    """A value that changes whenever the node sends or receives a part of a snapshot."""
+    transfers = [transfer for replica in status["groups"] for transfer in replica["snapshots"]]
+    return status.get("snapshots"), transfers
 
 
 class ReplicaProgress:
@@ -27,20 +38,32 @@ class ReplicaProgress:
         self._debts: dict[tuple[int, int], _Debt] = {}
         """For each lagging replica, by (node, group): the commit index that it must reach, and since when."""
         self._first_s: float | None = None
+        self._copying: Final[dict[int, object]] = {}
 
     def take(self, now_s: float, statuses: Statuses) -> None:
         """Updates the lagging replicas from a new poll of the nodes' statuses."""
         if self._first_s is None:
             self._first_s = now_s
         committed = furthest_commits(statuses)
+        busy: set[int | None] = set()
+        for node, status in statuses.items():
+            copying = _copying(status)
+            is_measured = any(copy["bytes"] is None for copy in status.get("copies", []))
+            if is_measured or copying != self._copying.get(node, copying):
+                busy.add(node)
+            self._copying[node] = copying
         debts = {}
         for node, status in statuses.items():
             for report in status["groups"]:
-                replica, debt = (node, report["group"]), self._debts.get((node, report["group"]))
-                if debt is not None and report["applied"] < debt.commit:
-                    debts[replica] = debt
-                elif report["applied"] < committed[report["group"]]:
-                    debts[replica] = _Debt(committed[report["group"]], now_s)
+                replica, applied = (node, report["group"]), report["applied"]
+                debt = self._debts.get(replica)
+                if debt is not None and applied < debt.commit:
+                    has_advanced = applied > debt.applied or node in busy or report["leader"] in busy
+                    debts[replica] = (
+                        debt._replace(applied=applied, advanced_s=now_s) if has_advanced else debt
+                    )
+                elif applied < committed[report["group"]]:
+                    debts[replica] = _Debt(committed[report["group"]], now_s, applied, now_s)
         self._debts = debts
 
     @property
@@ -55,11 +78,20 @@ class ReplicaProgress:
         this object first got the nodes' statuses."""
         return [replica for replica, debt in self._debts.items() if debt.since_s == self._first_s]
 
+    def late(self, now_s: float, election_s: float | None) -> set[int]:
+        """Returns the groups with a replica that has lacked the same entries for ``TIMEOUTS`` election
+        timeouts."""
+        limit_s = _limit_s(now_s, election_s)
+        return {group for (_, group), debt in self._debts.items() if debt.since_s <= limit_s}
+
     def stuck(self, now_s: float, election_s: float | None) -> dict[int, list[int]]:
-        """Returns, for each node, the groups in which it has lacked the same entries for ``TIMEOUTS``
-        election timeouts."""
+        """Returns, for each node, the groups in which it is late and has got no data for that long."""
         groups_by_node: dict[int, list[int]] = {}
         for (node, group), debt in sorted(self._debts.items()):
-            if now_s >= debt.since_s + TIMEOUTS * (election_s or ELECTION_MS / 1000):
+            if debt.advanced_s <= _limit_s(now_s, election_s):
                 groups_by_node.setdefault(node, []).append(group)
         return groups_by_node
+
+
+def _limit_s(now_s: float, election_s: float | None) -> float:
+    return now_s - TIMEOUTS * (election_s or ELECTION_MS / 1000)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.router.wire.answers import Cluster
+from quorate.shards.engine.health.copying import copy_delay
 from quorate.shards.engine.health.facts import Copies, NodeRow, has_lost_its_name
 from quorate.shards.engine.health.wording import Reason, by_host, join_names, sentence
 from quorate.shards.replica.system.hosts import host_of_node
@@ -127,6 +128,7 @@ def about_away(
                 "".join(f"{_cause(why, nodes)} " for why in causes) + advice,
                 "nodes",
                 delays=True,
+                figures=copy_delay(cluster),
             )
         )
     return findings

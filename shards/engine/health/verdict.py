@@ -12,6 +12,7 @@ from typing import Any
 from quorate.router.wire.answers import Cluster
 from quorate.router.wire.status import Database
 from quorate.shards.engine.health.changes import about_changes, about_emptied, about_settings
+from quorate.shards.engine.health.copying import about_room, about_snapshots
 from quorate.shards.engine.health.database import about_database, about_processes
 from quorate.shards.engine.health.drains import judged_slow
 from quorate.shards.engine.health.facts import LASTING_S, Copies, NodeRow, Settings
@@ -21,7 +22,6 @@ from quorate.shards.engine.health.placement import (
     about_absent,
     about_critical_zones,
     about_lost,
-    about_room,
     about_rules,
     about_shared_hosts,
     about_zones,
@@ -56,8 +56,12 @@ def reasons(
     findings = [] if database is None else [*about_database(database), *about_processes(database)]
     copies = copies or Copies()
     findings += about_away(own, nodes, away, cluster, copies, is_on_database=database is not None)
-    findings += [*about_nodes(own, nodes), *about_groups(groups, leaderless), *about_rules(copies.misplaced)]
-    findings += about_behind(nodes, copies.behind)
+    findings += [
+        *about_nodes(own, nodes),
+        *about_groups(groups, leaderless, nodes),
+        *about_rules(copies.misplaced),
+    ]
+    findings += [*about_behind(nodes, copies.behind), *about_room(nodes, cluster), *about_snapshots(nodes)]
     if circles:
         subject = "Sessions are waiting" if circles == 1 else f"{circles} sets of sessions are waiting"
         findings.append(
@@ -69,11 +73,11 @@ def reasons(
             )
         )
     if cluster is not None:
-        findings += [*about_changes(cluster, database is not None), *about_emptied(cluster, groups)]
+        findings += [*about_changes(cluster, nodes, database is not None), *about_emptied(cluster, groups)]
         if database is None:
             findings += [*about_lost(cluster, leaderless), *about_zones(cluster["nodes"])]
             findings += [*about_lost_voters(cluster), *about_shared_hosts(cluster["nodes"])]
-            findings += [*about_absent(cluster), *about_room(cluster), *about_critical_zones(cluster)]
+            findings += [*about_absent(cluster), *about_critical_zones(cluster)]
     findings += about_settings(settings or {}, "nodes" if database is None else "processes")
     election_s = 0 if cluster is None else cluster.get("election_s", 0)
     # Ignore the slow calls of nodes that are known to be slow. They may suggest a wrong cause: on a node that

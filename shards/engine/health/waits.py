@@ -1,7 +1,8 @@
 """Explains why a command is still waiting: names the node that holds it up, and the remedy.
 
 A command that cannot finish, and ``status --replicas`` when it fails, both print :func:`awaited`. Faults come
-first, in the words of ``status``. Then come the nodes that are still doing their work.
+first, in the words of ``status``. Then come the copies with their progress, and the nodes that are
+still doing their work.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ def awaited(
         copies = Copies(
             catching_up={name: numbers for name, numbers in copies.catching_up.items() if name in running}
         )
-    return [*faults, *about_unfinished(nodes, groups, copies), *_about_moves(cluster, groups)]
+    progress = [finding for finding in findings if finding.figures and not finding.delays]
+    return [*faults, *progress, *about_unfinished(nodes, groups, copies), *_about_moves(cluster, groups)]
 
 
 def about_unfinished(nodes: Sequence[NodeRow], groups: Sequence[GroupLoad], copies: Copies) -> list[Reason]:

@@ -28,6 +28,13 @@ class Reason(NamedTuple):
     delays: bool = False
     """Whether this problem can keep a command waiting. The finding must then name the node and the remedy;
     see ``waits.py``."""
+    figures: str = ""
+    """A sentence with numbers that keep changing. Metrics omit it, or each value would be a new series."""
+
+    @property
+    def details(self) -> str:
+        """All that people read after ``text``."""
+        return f"{self.more} {self.figures}".strip()
 
 
 def by_host(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId
-from quorate.shards.engine.snapshots.pace import Pace
+from quorate.shards.engine.copying.pace import Pace
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.hashing import StateHash
 

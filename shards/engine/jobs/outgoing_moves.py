@@ -12,6 +12,9 @@ The group serves the slots during COPY. From FREEZE on, requests for them wait a
 last rows and the ACTIVATE record. That entry in the target's log decides the move: before it the source may
 take the slots back, and after it never. Group 0 only publishes the result.
 
+COPY begins once the target's nodes have room for the rows (``shards/engine/copying/``). If one runs out of
+room, the move goes through REFUSE, which deletes the copied rows, and waits in COPY again.
+
 A command takes effect once, wherever the move finds it. Suppose that a client's put is logged just before
 FREEZE, and its answer is lost. The source applies it, and stores the answer in the slot's deduplication
 table. That table moves with the other rows, so the target answers the retry from it. A put that arrives just
@@ -46,6 +49,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.raftgroup.types import Index
 from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.copying.permits import Permit, Permits
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.interfaces.settings import EngineSettings
@@ -97,7 +101,7 @@ class Phase:
     RELEASE: Final = 4
     """Group 0 has published the new shard map. The source drops the slots."""
     REFUSE: Final = 5
-    """The slots are frozen by an attempt that cannot be finished. The target must log that it will never
+    """The attempt cannot be finished, and may have frozen the slots. The target must log that it will never
     activate that attempt."""
     THAW: Final = 6
     """The target has refused the attempt. The source unfreezes the slots and serves them again."""
@@ -169,6 +173,7 @@ class OutgoingMove:
         move: SlotMove,
         epochs: dict[int, int],
         sender: MoveSender,
+        permits: Permits,
     ) -> None:
         """``epochs`` maps each moving slot to its epoch, a number that grows when the slot changes its owner.
         Take the epochs from the version of group 0's state that lists the move."""
@@ -185,6 +190,9 @@ class OutgoingMove:
         self._driver: Final = driver
         self._epochs: Final = epochs
         self._sender: Final = sender
+        self._listed: Final = move
+        self._permits: Final = permits
+        self._permit: Permit | None = None
         self._export: SlotExport | None = None
         self._attempts = 0
         self._in_flight = 0
@@ -253,6 +261,8 @@ class OutgoingMove:
         when the move is done, or this node no longer leads the source group."""
         self._sender.forget(self.id)
         self._end_export()
+        if self._permit is not None:
+            self._permits.end(self._permit)
 
     def _end_export(self) -> None:
         if self._export is not None:
@@ -348,6 +358,8 @@ class OutgoingMove:
     def _copy(self, now_ms: int) -> None:
         """Copies the slots' rows to the target group while clients still use the slots. When few rows are
         left, it freezes the slots, so that requests for them wait."""
+        if not self._has_room(now_ms):
+            return
         export = self._export or self._begin()
         applying = self._driver.applying
         # The export learns of changes only from flushes. So `export.left` counts only right after one.
@@ -377,6 +389,22 @@ class OutgoingMove:
                 self._flush = applying.applied
                 applying.flush_soon()
             self._continue()
+
+    def _has_room(self, now_ms: int) -> bool:
+        """Whether the target's nodes have room for the rows. If one has run out, abandons the attempt."""
+        if self._permit is None:
+            self._permit = self._permits.for_move(now_ms, self._driver, self._listed)
+        permit = self._permit
+        if self._export is None:
+            permit.copied = 0
+        elif permit.is_refused:
+            self._end_export()
+            self._enter(Phase.REFUSE)
+            self._continue()
+            return False
+        if not permit.is_granted:
+            self._retry_at_ms = now_ms + RETRY_MS * (RETRIES_MAX if permit.is_refused else 1)
+        return permit.is_granted
 
     def _begin_lap(self, export: SlotExport) -> None:
         self._lap_rows = max(export.left, FREEZE_ROWS)
@@ -423,6 +451,8 @@ class OutgoingMove:
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
             self._unacknowledged[number] = record
+            if self._permit is not None:
+                self._permit.copied += len(body)
             if is_paced:
                 self._sender.spend(now_ms, len(record))
             self._send(number, self.target, record)

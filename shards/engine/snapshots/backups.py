@@ -26,7 +26,7 @@ import xxhash
 
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import decode_slots, encode_slots
-from quorate.shards.engine.snapshots.pace import Pace
+from quorate.shards.engine.copying.pace import Pace
 from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.groups import Groups

@@ -25,7 +25,7 @@ from quorate.raftgroup.membership import members_of
 from quorate.raftgroup.types import HardState, Index, Membership, Message, ReplicaId, Term
 from quorate.router.wire.status import Transfer
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.snapshots.pace import Pace
+from quorate.shards.engine.copying.pace import Pace
 from quorate.shards.engine.snapshots.wire import (
     SNAPSHOT_VERSION,
     Part,
@@ -241,7 +241,7 @@ class SnapshotReceiver:
     def _begin(self, now_ms: int, node: NodeId, driver: GroupDriver, message: Message, part: bytes) -> None:
         """Starts receiving a snapshot, given its first part, or tells the sender why it is refused."""
         group = driver.group
-        self._abandon(group)
+        self.abandon(group)
         version, membership = decode_head(part)
         if version != SNAPSHOT_VERSION:
             text = (
@@ -274,7 +274,8 @@ class SnapshotReceiver:
         reply = Reply(snapshot.group, snapshot.replica, snapshot.transfer, taken, number, text=text)
         self._send(snapshot.node, Priority.LOG, encode_reply(reply))
 
-    def _abandon(self, group: GroupId) -> None:
+    def abandon(self, group: GroupId) -> None:
+        """Gives up the snapshot that a group is receiving, if any. The next round deletes its rows."""
         snapshot = self._receiving.pop(group, None)
         if snapshot is not None:
             self._abandoned.append(snapshot)
@@ -283,7 +284,7 @@ class SnapshotReceiver:
         """Gives up snapshots whose sender has gone silent."""
         for group, snapshot in list(self._receiving.items()):
             if now_ms - snapshot.heard_ms > 2 * self._settings.snapshot_silence_ms:
-                self._abandon(group)
+                self.abandon(group)
 
     def round(self, now_ms: int) -> None:
         """Stores one part or installs one snapshot, and deletes the rows of abandoned ones."""
@@ -305,7 +306,7 @@ class SnapshotReceiver:
         for group, snapshot in list(self._receiving.items()):
             if snapshot.index <= self._groups[group].replica.commit:
                 self._report(snapshot, Taken.INSTALLED)
-                self._abandon(group)
+                self.abandon(group)
             elif snapshot.has_parts and is_due:
                 self._receiving[group] = self._receiving.pop(group)
                 batch = self._writer.batch()
@@ -313,7 +314,7 @@ class SnapshotReceiver:
                     self._pace.took(now_ms, snapshot.store(batch))
                 except ProtocolError as error:
                     self._report(snapshot, Taken.REFUSED, text=str(error))
-                    self._abandon(group)
+                    self.abandon(group)
                     return
                 self._writer.write(batch, [])
                 self._report(snapshot, Taken.GOING_ON, snapshot.expected)

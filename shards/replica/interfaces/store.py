@@ -196,6 +196,9 @@ class Store(TimedGroups, Protocol):
         """Tells the store that all batches up to ``round_number`` are durable. The store saves that number
         with its next batch."""
 
+    def stored_bytes_max(self, group: GroupId, epoch: int) -> int:
+        """An upper bound on the space that a group's rows take on the disk."""
+
     def replicas(self) -> Sequence[StoredReplica]:
         """All stored replicas."""
 

@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database, ResourceUse
+from quorate.shards.replica.interfaces.room import Room
 
 NEVER_MS: Final = 1 << 62
 """A time that is never reached. A component that has nothing to do gives it as the time of its next work."""
@@ -66,13 +67,15 @@ class Disk:
     """Records how short of space this node's disk is, and which other nodes have reported a shortage on their
     disks."""
 
-    __slots__ = ("has_room", "is_full", "of_peers", "shortage")
+    __slots__ = ("is_full", "of_peers", "room", "shortage", "wants_room")
 
     def __init__(self) -> None:
         self.shortage = Shortage.NONE
         """How short of space this node's disk is, as a constant of :class:`Shortage`."""
-        self.has_room = True
-        """Whether the node could also store the replicas of a node that stays down."""
+        self.room: Room | None = None
+        """The free space at the last look; None if the disk has no limit."""
+        self.wants_room = False
+        """Whether a copy has lately found too little room."""
         self.is_full = False
         """Whether the shortage has lasted so long that no other node will take over this node's groups.
         Clients are then told that the disk is full."""

@@ -102,7 +102,13 @@ class SectionKind:
     DELAYS: Final = 25
     """A node's waits for its disk and CPU, see ``shards/engine/balancing/delays.py``. From level 13 on."""
     ROOM: Final = 26
-    """Follows a REPORT from level 13 on. One byte: 1 if the disk has room for another node's replicas."""
+    """Release 1.0 sends it after a REPORT. It is ignored, since it tells no sizes."""
+    CLAIM: Final = 27
+    """Asks for room for a copy. ``shards/engine/copying/wire.py`` has this section and the next two."""
+    GRANT: Final = 28
+    """The answer to a CLAIM."""
+    SPARE: Final = 29
+    """Follows a REPORT: the room on the node's disk."""
 
 
 SECTION_HEADER: Final = struct.Struct(">BI")

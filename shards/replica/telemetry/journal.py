@@ -9,8 +9,9 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.wire.answers import JournalPage
+from quorate.shards.replica.system.drains import drained_nodes
 from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, NODE_STATES, ClusterState, Setting
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, Counts
 
@@ -144,12 +145,46 @@ class Journal:
                     target=int(move.target),
                     abandoned=all(state.shard_map.group(slot) == move.source for slot in move.slots),
                 )
+        self._compare_chores(now_ms, before, state)
         self._compare_groups(now_ms, before, state)
+        self._compare_replicas(now_ms, before, state)
         if before.level != state.level:
             self.add(now_ms, "level", level=state.level)
         paused = bool(state.settings.get(Setting.PAUSED))
         if paused is not bool(before.settings.get(Setting.PAUSED)):
             self.add(now_ms, "paused" if paused else "resumed")
+
+    def _compare_chores(self, now_ms: int, before: ClusterState, state: ClusterState) -> None:
+        """Adds events for drains, for nodes that stay down, and for the start and end of a doubling."""
+        old, new = before.settings, state.settings
+        if old is new:
+            return
+        was_drained, drained = drained_nodes(before), drained_nodes(state)
+        was_absent, absent = old.get(Setting.ABSENT, ()), new.get(Setting.ABSENT, ())
+        for node, info in state.shard_map.nodes.items():
+            if drained.get(node) != was_drained.get(node):
+                self.add(now_ms, "drain", node=info.name, why=drained.get(node))
+            if (node in absent) != (node in was_absent):
+                self.add(now_ms, "absence", node=info.name, absent=node in absent)
+        if 0 < old.get(Setting.AUTO_GROUPS, 0) < new.get(Setting.AUTO_GROUPS, 0):
+            self.add(now_ms, "doubling", count=new[Setting.AUTO_GROUPS])
+        if Setting.SLOTS in old and Setting.SLOTS not in new:
+            self.add(now_ms, "slots even")
+
+    def _compare_replicas(self, now_ms: int, before: ClusterState, state: ClusterState) -> None:
+        """Adds an event for each node that begins to get replicas, or has given some up."""
+        if before.placements is state.placements:
+            return
+        changes: dict[tuple[str, NodeId], list[int]] = {}
+        for group, placed in state.placements.items():
+            former = before.placements.get(group, placed)
+            if former != placed and group != SYSTEM_GROUP:
+                had, has = {replica.node for replica in former}, {replica.node for replica in placed}
+                for node in sorted(has ^ had):
+                    changes.setdefault(("gets" if node in has else "dropped", node), []).append(int(group))
+        nodes = {**before.shard_map.nodes, **state.shard_map.nodes}
+        for (kind, node), groups in changes.items():
+            self.add(now_ms, kind, node=nodes[node].name, groups=groups[:GROUPS_NAMED_MAX], count=len(groups))
 
     def _compare_groups(self, now_ms: int, before: ClusterState, state: ClusterState) -> None:
         if before.placements is state.placements:

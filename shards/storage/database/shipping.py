@@ -194,6 +194,9 @@ class ShippingStore:
     def state_snapshot(self, group: GroupId, epoch: int) -> StateView:
         return self._store.state_snapshot(group, epoch)
 
+    def stored_bytes_max(self, group: GroupId, epoch: int) -> int:
+        return self._store.stored_bytes_max(group, epoch)
+
 
 class _ShippedNotes:
     """See :class:`quorate.shards.storage.store.log_times.Notes`."""

@@ -45,6 +45,7 @@ from quorate.shards.storage.store.layout import (
     opened,
     sealed,
     state_end,
+    state_prefix,
 )
 from quorate.shards.storage.store.loading import check_logs, stored_replicas, tombstones
 from quorate.shards.storage.store.log_times import LogTimes
@@ -153,7 +154,8 @@ class RocksStore:
         """The batch whose write was refused. No other batch may be written before it."""
         self._pacer: Final = WritePacer(time.monotonic, self.write_limit)
         self._scans: Final = ScanTiming()
-        self._reclaimer: Final = Reclaimer(_Compactor(self._families, space), space, self._scans)
+        self._compactor: Final = _Compactor(self._families, space)
+        self._reclaimer: Final = Reclaimer(self._compactor, space, self._scans)
         self._last_round = 0
         self._synced = 0
         """The last batch known to be durable. Invariant: ``_synced <= _last_round``."""
@@ -442,6 +444,14 @@ class RocksStore:
         """
         # This uses a cursor, since scans of rocksdict's snapshots show later writes.
         return GroupSnapshot(self._state_reader.cursor(state_end(group, epoch)), group, epoch)
+
+    def stored_bytes_max(self, group: GroupId, epoch: int) -> int:
+        """The size of all tables and write buffers that may have rows of a group."""
+        span = Span(state_prefix(group, epoch), state_end(group, epoch), 0.0)
+        tables = tables_in(span, self._compactor.tables(STATE))
+        return sum([table.size for table in tables]) + _number(
+            self._families[STATE], "cur-size-all-mem-tables"
+        )
 
     def failure(self, error: Exception) -> Exception:
         """Turns an error of rocksdict into the exception that the store raises. If the error means that files

@@ -49,6 +49,11 @@ def directory_bytes(directory: Path) -> int:
     return total
 
 
+def _free_and_size(directory: Path) -> tuple[int, int]:
+    status = os.statvfs(directory)
+    return status.f_bavail * status.f_frsize, status.f_blocks * status.f_frsize
+
+
 class DiskSpace:
     """The free space of the disk with a node's data. :meth:`has_room` may be called on any thread."""
 
@@ -57,19 +62,26 @@ class DiskSpace:
         "_directory",
         "_file",
         "_left",
+        "_measure",
         "_now",
         "_short_since_s",
         "free",
         "gives_up",
+        "is_wanted",
         "keeps",
         "reserve",
     )
 
     def __init__(
-        self, directory: Path, *, keeps: bool = False, now: Callable[[], float] = time.monotonic
+        self,
+        directory: Path,
+        *,
+        keeps: bool = False,
+        now: Callable[[], float] = time.monotonic,
+        measure: Callable[[Path], tuple[int, int]] = _free_and_size,
     ) -> None:
         """``keeps`` says whether to keep a ballast file: a placeholder that is deleted to free space when the
-        disk is full. The attribute ``keeps`` may be changed later."""
+        disk is full. The attribute ``keeps`` may be changed later. The simulator replaces ``measure``."""
         self._directory: Final = directory
         self._file: Final = directory / FILE
         self.keeps = keeps
@@ -79,11 +91,13 @@ class DiskSpace:
         """The free bytes at the last check, less the writes since."""
         self._short_since_s: float | None = None
         """The time since which the disk has been full; None while it has room."""
+        self.is_wanted = False
+        """Set while copies lack room, so that the store frees the space of removed rows sooner."""
         self.gives_up = False
         """Set when the node stops, so that :meth:`wait_for_room` stops waiting."""
-        status = os.statvfs(directory)
-        self.free = status.f_bavail * status.f_frsize
-        self.reserve: Final = min(RESERVE_BYTES_MAX, status.f_blocks * status.f_frsize // _RESERVE_DIVISOR)
+        self._measure: Final = measure
+        self.free, size = measure(directory)
+        self.reserve: Final = min(RESERVE_BYTES_MAX, size // _RESERVE_DIVISOR)
         if not self.has_room():
             self._release()
 
@@ -134,10 +148,9 @@ class DiskSpace:
 
     def _look(self) -> int:
         try:
-            status = os.statvfs(self._directory)
+            self.free = self._measure(self._directory)[0]
         except FileNotFoundError as error:
             raise FileNotFoundError(error.errno, "it was deleted while in use", error.filename) from None
-        self.free = status.f_bavail * status.f_frsize
         return self.free
 
     @property

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from quorate.shards.replica.system.drains import MANUAL, SLOW
+
 FEED_MAX: Final = 300
 TOGETHER_S: Final = 3.0
 """Nodes that lose a peer within this time tell of the same event."""
@@ -20,6 +22,12 @@ _OF_CLUSTER: Final = frozenset(
         "level",
         "paused",
         "resumed",
+        "drain",
+        "absence",
+        "doubling",
+        "slots even",
+        "gets",
+        "dropped",
     )
 )
 """All nodes note these, so only this one's are shown."""
@@ -29,6 +37,11 @@ _STATES: Final = {
     "spare": "is a spare",
     "leaving": "is being removed",
     "lost": "was declared lost; its replicas are replaced",
+}
+_DRAINS: Final = {
+    MANUAL: ("info", "was drained"),
+    SLOW: ("warning", "was drained because it is slow"),
+    None: ("good", "is no longer drained"),
 }
 
 
@@ -111,6 +124,25 @@ def words(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
         return "good", "takes new data again: its disk has space"
     if kind in ("paused", "resumed"):
         return ("warning" if kind == "paused" else "info"), f"the balancer was {kind}"
+    return _about_chore(kind, event)
+
+
+def _about_chore(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
+    if kind == "drain":
+        weight, text = _DRAINS[event["why"]]
+        return weight, f"{event['node']} {text}"
+    if kind == "absence" and event["absent"]:
+        return "warning", f"{event['node']} stays down, so other nodes get its replicas"
+    if kind == "absence":
+        return "good", f"{event['node']} no longer counts as absent"
+    if kind == "doubling":
+        return "info", f"the groups began to double to {event['count']}"
+    if kind == "slots even":
+        return "good", "the slots are now shared evenly among the groups"
+    if kind == "gets":
+        return "info", f"{event['node']} began to get a replica of {_groups(event)}"
+    if kind == "dropped":
+        return "info", f"{event['node']} no longer has a replica of {_groups(event)}"
     return "info", kind  # Of a later release.
 
 

@@ -27,6 +27,7 @@ from typing import Any, Final
 from quorate.router.wire.answers import ClusterMember, JournalPage, NodeCondition, NodeObservation
 from quorate.router.wire.status import Database, Node
 from quorate.shards.engine.health.copies import judge_copies, led_groups, links_of
+from quorate.shards.engine.health.copying import moved_bytes
 from quorate.shards.engine.health.facts import NodeRow, Settings, older_nodes, process_levels
 from quorate.shards.engine.health.progress import ReplicaProgress
 from quorate.shards.engine.health.rates import NodeLoad, Statuses, as_processes, database_of, frame
@@ -153,6 +154,7 @@ class Overview:
             copies=copies,
         )
         self.awaited = awaited(self.health, shown, page["groups"], cluster, copies)
+        moved = moved_bytes(shown)
         self.sections = {
             "own": self._own,
             "cluster": {
@@ -160,10 +162,12 @@ class Overview:
                 "answers": cluster is not None,
                 "level": level,
                 "paused": cluster is not None and cluster["paused"],
-                "moves": [] if cluster is None else cluster["moves"],
+                "moves": []
+                if cluster is None
+                else [{**moved.get(move["move"], {}), **move} for move in cluster["moves"]],
                 "map_version": max((status["map_version"] or 0 for status in statuses.values()), default=0),
             },
-            "health": [reason._asdict() for reason in self.health],
+            "health": [{**reason._asdict(), "more": reason.details} for reason in self.health],
             "nodes": shown,
             "groups": groups,
             "load": self._load.shown(now_s),
@@ -238,6 +242,8 @@ def _node(
         "level": level or None,
         "alarms": [] if status is None else status.get("alarms", []),
         "differing": [] if status is None else status.get("differing", []),
+        "copies": [] if status is None else status.get("copies", []),
+        "lacking_bytes": 0 if status is None else status.get("lacking_bytes", 0),
         "is_older": is_older,
         "reached_by": [name for name, is_up in peers if is_up],
         "missed_by": [name for name, is_up in peers if not is_up],

@@ -118,6 +118,8 @@ class Reclaimer:
             removals.divide(tables)
             if self._space.is_low:
                 span = removals.take_urgent(self._space.free)
+            elif self._space.is_wanted:
+                span = removals.take_urgent(self._space.free - self._space.reserve)
             else:
                 lost_s = self._scans.lost_s if family == STATE else 0.0
                 span = removals.take_paid(self._now() - self._compacted_s[family], lost_s)

@@ -132,7 +132,7 @@ class Removals:
         return self._take(span) if paid >= self._upper_bytes() + lower_bytes else None
 
     def take_urgent(self, free_bytes: int) -> Span | None:
-        """Chooses what to compact when the disk is nearly full. Returns the key range with the most deleted
+        """Chooses what to compact when the disk lacks room. Returns the key range with the most deleted
         rows, and resets that range's count of them. One deleted row is enough, since it may be large. Returns
         None if no rows were deleted, or if only a few were and the compaction may need more than
         ``free_bytes``."""

@@ -72,6 +72,8 @@ export function slotsPage(redraw) {
     moves.length ? card("On their way", {}, table([
       ["Slots", (move) => text.count(move.slots), { number: true }],
       ["From", (move) => `group ${move.source}`], ["To", (move) => `group ${move.target}`],
+      ["Copied", (move) => move.waits ? "waits for disk space"
+        : move.bytes ? `${text.bytes(move.copied)} of ${text.bytes(move.bytes)}` : "", { number: true }],
     ], moves, { key: (move) => move.move, caption: "Moves" })) : null,
     h("div", { class: "slots" },
       card("Map", { note: "128 slots a row; a shade for each group" },

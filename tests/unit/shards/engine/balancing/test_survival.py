@@ -15,7 +15,9 @@ from quorate.shards.engine.balancing.preview import carried_out, whole_plan
 from quorate.shards.engine.balancing.rules import Rules
 from quorate.shards.engine.balancing.steps import Limits, Observations
 from quorate.shards.engine.balancing.survival import Location, best_survival, critical_zones, survival
-from quorate.shards.engine.health.placement import about_absent, about_room
+from quorate.shards.engine.health.copying import about_room, copy_delay
+from quorate.shards.engine.health.placement import about_absent
+from quorate.shards.replica.interfaces.room import Room
 from quorate.shards.replica.system.records import level_record
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
@@ -176,6 +178,21 @@ def test_a_group_can_go_back_to_three_replicas_if_both_new_nodes_are_gone():
     assert {one.node for one in placed if one.role == ReplicaRole.VOTER} == {1, 2, 3}
 
 
+def test_the_cluster_tells_when_other_nodes_get_the_replicas_of_a_node_that_is_down():
+    engines = Administered(4, groups=4, balanced=True)
+    engines.log(level_record(LEVEL))
+    assert copy_delay(engines.ask(1, "cluster")) == ""
+    engines.crash(4, kept=True)
+    engines.run(2000)
+    assert (
+        copy_delay(engines.ask(1, "cluster")) == "Unless n4 returns, other nodes get its replicas in 15 min."
+    )
+    engines.run(65_000)
+    assert copy_delay(engines.ask(1, "cluster")).endswith("in 14 min.")
+    engines.ask(1, "copy-after", 0.0)
+    assert copy_delay(engines.ask(1, "cluster")) == ""
+
+
 def test_a_node_that_stays_down_is_copied_unless_paused_or_out_of_room_and_is_refilled_later():
     engines = Administered(4, groups=4, balanced=True)
     assert "quorate cluster upgrade" in engines.ask(1, "copy-after", 2.0)
@@ -185,17 +202,18 @@ def test_a_node_that_stays_down_is_copied_unless_paused_or_out_of_room_and_is_re
     engines.crash(4, kept=True)
     engines.run(45_000)
     assert engines.ask(1, "cluster")["absent"] == []
-    engines.up[1].disk.has_room = False
-    engines.run(10_000)
+    for node in (1, 2, 3):
+        engines.up[node].disk.room = Room(spare=1 << 20, reserve=256 << 20)
+    engines.run(35_000)
     engines.ask(1, "pause", False)
-    for cramped in (1, 2):  # At least one of them does not lead group 0.
-        engines.up[cramped].disk.has_room = False
-        engines.run(10_000)
-        engines.up[3 - cramped].disk.has_room = True
-        engines.run(10_000)
-        cluster = engines.ask(1, "cluster")
-        assert cluster["absent"] == [] and f"no room on n{cramped}" in about_room(cluster)[0].text
-    engines.up[2].disk.has_room = True
+    engines.run(10_000)
+    cluster = engines.ask(1, "cluster")
+    assert cluster["absent"] == ["n4"] and counts(engines.state)[4] == 3
+    assert {one.figures for one in about_room([], cluster)} == {
+        f"n{node} lacks 63 MiB." for node in (1, 2, 3)
+    }
+    for node in (1, 2, 3):
+        engines.up[node].disk.room = Room(spare=64 << 20, reserve=256 << 20)
     engines.run_until(lambda: engines.are_on(1, 2, 3))
     assert about_absent(engines.ask(1, "cluster"))[0].text.startswith("n4 stays down")
     engines.start(4)

@@ -178,16 +178,39 @@ def test_a_group_that_is_not_in_place_is_named(told, weight, may_stop) -> None:
     assert (reason["weight"], reason["text"][:8], not found.incomplete) == (weight, "Group 1:", may_stop)
 
 
-@pytest.mark.parametrize(("reached", "is_stuck"), [(9, True), (10, False)])
-def test_a_replica_must_reach_what_was_committed_a_while_ago(reached, is_stuck) -> None:
+@pytest.mark.parametrize(
+    ("reached", "said"),
+    [
+        (5, ["n2 is not catching up: group 1."]),
+        (9, ["Group 1: a replica is catching up or moving, led by n1."]),
+        (10, []),
+    ],
+)
+def test_a_replica_must_reach_what_was_committed_a_while_ago(reached, said) -> None:
     found = Overview("n1")
     for now_s, commit, applied in ((0, 10, 5), (3, 20, reached)):
         leader, follower = answer((1, "leader", 1)), answer((1, "follower", 1))
         leader["status"]["groups"][0].update(commit=commit, applied=commit)
         follower["status"]["groups"][0].update(commit=applied, applied=applied)
         found.take(now_s, NODES[:2], {1, 2}, Observed({1: leader, 2: follower}, replicas={1: (1, 2)}))
-    assert found.incomplete == found.progress.unproven == [1] * is_stuck
-    assert [one["text"] for one in found.sections["health"]] == ["n2 is not catching up: group 1."] * is_stuck
+    assert found.incomplete == found.progress.unproven == [1] * len(said)
+    assert [one["text"] for one in found.sections["health"]] == said
+
+
+def test_a_replica_that_receives_a_snapshot_is_late_but_not_stuck() -> None:
+    found = Overview("n1")
+    for now_s, parts, is_stuck in ((0, 1, False), (5, 90, False), (10, 180, False), (15, 180, True)):
+        leader, follower = answer((1, "leader", 1)), answer((1, "follower", 1))
+        leader["status"]["groups"][0].update(commit=500, applied=500)
+        follower["status"]["groups"][0]["snapshots"] = [{"from": 1, "index": 500, "parts": parts}]
+        follower["status"]["copies"] = [
+            {"group": 1, "move": None, "bytes": 600 << 20, "copied": parts << 20, "waits": False}
+        ]
+        found.take(now_s, NODES[:2], {1, 2}, Observed({1: leader, 2: follower}, replicas={1: (1, 2)}))
+        said = {one["text"]: one["more"] for one in found.sections["health"]}
+        assert said["n2 is receiving the data of group 1."] == f"Copied: {parts} of 600 MiB."
+        assert ("n2 is not catching up: group 1." in said) == is_stuck
+        assert found.incomplete == [1] * (now_s > 0)
 
 
 def test_no_node_may_stop_while_another_has_a_full_disk() -> None:
@@ -249,6 +272,8 @@ NODE: dict[str, Any] = {
     "is_older": False,
     "reached_by": [],
     "missed_by": [],
+    "copies": [],
+    "lacking_bytes": 0,
 }
 
 

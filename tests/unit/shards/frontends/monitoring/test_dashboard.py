@@ -22,7 +22,7 @@ from quorate.shards.frontends.monitoring.dashboard.blocking import Lasting, circ
 from quorate.shards.frontends.monitoring.dashboard.events import Feed
 from quorate.shards.frontends.monitoring.dashboard.load import Load, quantile
 from quorate.shards.frontends.monitoring.dashboard.pages import Pages
-from quorate.shards.replica.system.state import SlotMove
+from quorate.shards.replica.system.state import PlacedReplica, Setting, SlotMove
 from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import Journal
 from tests.helpers.by_snapshot import Engines
@@ -288,6 +288,36 @@ def test_slots_count_as_moved_only_if_the_target_owns_them(source: int, target: 
     journal.state_changed(2, state)
     feed.add(100, "n1", journal.describe(3, 0)["events"], {}, is_own=True)
     assert f"2 slots {verb} from group {source} to group {target}" in list(feed.shown.values())[-1]["text"]
+
+
+def test_drains_repairs_and_doublings_are_events() -> None:
+    state = Engines(range(1, 5)).leader.cluster
+    assert state is not None
+    (new,) = set(state.members) - {replica.node for replica in state.placements[1]}
+    repaired = (*[one for one in state.placements[1] if one.node != 3], PlacedReplica(99, new))
+    journal, feed = Journal(Counts(), 0), Feed()
+    for settings in (
+        {Setting.AUTO_GROUPS: 1},
+        {Setting.AUTO_GROUPS: 2, Setting.SLOTS: "even"},
+        {Setting.DRAINED: [1]},
+        {Setting.SLOW: [2, 1]},
+        {Setting.ABSENT: [3]},
+    ):
+        state = state._replace(settings=settings)
+        journal.state_changed(1, state)
+    journal.state_changed(2, state._replace(placements={**state.placements, 1: repaired}))
+    feed.add(100, "n1", journal.describe(3, 0)["events"], {}, is_own=True)
+    assert [one["text"] for one in feed.shown.values()][1:] == [
+        "the groups began to double to 2",
+        "n1 was drained",
+        "the slots are now shared evenly among the groups",
+        "n1 is no longer drained",
+        "n2 was drained because it is slow",
+        "n2 is no longer drained",
+        "n3 stays down, so other nodes get its replicas",
+        "n3 no longer has a replica of group 1",
+        "n4 began to get a replica of group 1",
+    ]
 
 
 def test_health_names_the_worst_first() -> None:

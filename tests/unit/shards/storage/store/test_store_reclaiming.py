@@ -132,7 +132,7 @@ def test_slow_scans_shorten_the_rest() -> None:
     spans: list[Span] = []
     scans = ScanTiming()
     compactor: Any = SimpleNamespace(tables=lambda family: (), compact=lambda _, span: spans.append(span))
-    space: Any = SimpleNamespace(is_low=False)
+    space: Any = SimpleNamespace(is_low=False, is_wanted=False)
     reclaimer = Reclaimer(compactor, space, scans, count(0.0).__next__)
     reclaimer.removed(list(KEYS), [])
     for _ in range(20):
@@ -141,6 +141,19 @@ def test_slow_scans_shorten_the_rest() -> None:
     scans.lost_s = 1.0
     reclaimer.step()
     assert len(spans) == 2
+
+
+def test_the_rows_of_an_abandoned_copy_are_compacted_once_their_space_is_wanted() -> None:
+    spans: list[Span] = []
+    compactor: Any = SimpleNamespace(tables=lambda family: (), compact=lambda _, span: spans.append(span))
+    space: Any = SimpleNamespace(is_low=False, is_wanted=False, free=2, reserve=1)
+    reclaimer = Reclaimer(compactor, space, ScanTiming(), count(0.0).__next__)
+    reclaimer.removed([], [(STATE, b"a", b"b")])
+    reclaimer.step()
+    assert not spans
+    space.is_wanted = True
+    reclaimer.step()
+    assert len(spans) == 1
 
 
 def test_neither_writes_nor_closing_wait_for_a_compaction(monkeypatch: pytest.MonkeyPatch) -> None:

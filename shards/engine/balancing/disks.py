@@ -1,0 +1,69 @@
+"""Tells the planner which nodes have no room for a group, and collects what they lack.
+
+Measuring all groups all the time would cost too much. So the planner places a replica on any node with some
+room, and the node refuses the snapshot if that is too large (``shards/engine/copying/``). The planner then
+knows the size, and chooses another node. If there is none, it drops a move that only evens out the nodes. A
+replica that the group needs stays where it is, and waits for room.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.engine.balancing.nodes import NodeUse
+from quorate.shards.engine.balancing.steps import Observations
+
+_INCOMING_MAX: Final = 7
+"""Further incoming replicas do not count, since the preview of a plan places all of them at once."""
+
+
+class Lack(NamedTuple):
+    """A node that would get replicas if its disk had room."""
+
+    node: NodeId
+    size: int
+    """The free bytes that it lacks for the largest of them."""
+    is_needed: bool
+    """Whether a group needs one of them. Otherwise they would only even out the nodes or zones."""
+
+
+def tight_nodes(seen: Observations) -> list[NodeId]:
+    """The nodes that may have no room for some group. Usually there are none."""
+    largest = max(seen.sizes.values(), default=0)
+    return [node for node, one in seen.rooms.items() if one.room.lacks_for_replica(largest, _INCOMING_MAX)]
+
+
+class Disks:
+    """The nodes' disks during one plan."""
+
+    def __init__(self, seen: Observations, uses: Mapping[NodeId, NodeUse]) -> None:
+        self._rooms: Final = seen.rooms
+        self._sizes: Final = seen.sizes
+        self._tight: Final = [uses[node] for node in tight_nodes(seen) if node in uses]
+        self._lacks: Final[dict[NodeId, Lack]] = {}
+
+    def _lacking(self, node: NodeId, group: GroupId, incoming: int = 0) -> int:
+        return self._rooms[node].room.lacks_for_replica(
+            self._sizes.get(group, 0), min(incoming, _INCOMING_MAX)
+        )
+
+    def cramped(self, group: GroupId) -> list[NodeId]:
+        """The nodes that have no room for a replica of the group, beside those that they are receiving."""
+        return [use.id for use in self._tight if self._lacking(use.id, group, use.incoming)]
+
+    def has_refused(self, node: NodeId, group: GroupId) -> bool:
+        """Whether the group's snapshot is waiting for room on the node."""
+        return node in self._rooms and group in self._rooms[node].refused
+
+    def note(self, node: NodeId, group: GroupId, *, is_needed: bool) -> None:
+        """Notes that a node of :meth:`cramped` would have got a replica of the group. It lacks nothing if it
+        only has to finish its other replicas first."""
+        if size := self._lacking(node, group):
+            known = self._lacks.get(node, Lack(node, 0, False))
+            self._lacks[node] = Lack(node, max(known.size, size), known.is_needed or is_needed)
+
+    def lacks(self) -> list[Lack]:
+        """What :meth:`note` has collected."""
+        return sorted(self._lacks.values())

@@ -1,0 +1,170 @@
+"""Decides which copies may come to this node's disk."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.router.wire.status import IncomingCopy
+from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.copying.wire import Claim, RoomReport, Stage, decode_claim, encode_grant
+from quorate.shards.replica.interfaces.effects import Priority
+
+JUDGE_MS: Final = 100
+LAPSE_MS: Final = 5000
+"""A claim that was not repeated for this long is forgotten."""
+WARY_MS: Final = 600_000
+"""For this long after a copy has run out of room, it must find more room than it claims. The store also
+frees the space of removed rows sooner for this long."""
+SHOWN_MAX: Final = 256
+
+
+class _Incoming:
+    """A copy that is coming to this node, or waits for room."""
+
+    def __init__(self, claim: Claim) -> None:
+        self.claim = claim
+        self.heard_ms = 0
+        self.is_granted = False
+        self.extra = 0
+        """Bytes that it needs beyond its claim, since it has run out of room before. Without them, a copy
+        would start again for ever if it takes more than it claims, or if other processes copy to the disk."""
+        self.extra_until_ms = 0
+
+    @property
+    def is_measured(self) -> bool:
+        return self.claim.stage != Stage.MEASURING
+
+    @property
+    def is_refused(self) -> bool:
+        return self.is_measured and not self.is_granted
+
+    @property
+    def is_running(self) -> bool:
+        return self.is_granted and self.claim.stage == Stage.STARTED
+
+    @property
+    def needed(self) -> int:
+        """The bytes that it has yet to put on the disk."""
+        claim = self.claim
+        if not self.is_running:
+            return claim.stored + self.extra
+        return claim.stored * max(0, claim.size - claim.copied) // max(1, claim.size)
+
+
+def _precedence(copy: _Incoming) -> tuple[bool, int, int]:
+    """Running copies come first, and then snapshots, since groups lack a replica until those end. All nodes
+    use one order, or two moves could each hold room that the other needs."""
+    return not copy.is_running, copy.claim.move, copy.claim.group
+
+
+class Claims:
+    """The copies that other nodes, or this one, want to put on this node's disk."""
+
+    def __init__(self, context: NodeContext, *, abandon_snapshot: Callable[[GroupId], None]) -> None:
+        """``abandon_snapshot`` deletes the rows that have arrived for a group's snapshot."""
+        self._disk: Final = context.disk
+        self._outbox: Final = context.outbox
+        self._abandon_snapshot: Final = abandon_snapshot
+        self._copies: dict[tuple[NodeId, int], _Incoming] = {}
+        self._judge_at_ms = 0
+        self._wants_room_until_ms = 0
+
+    def claimed(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """Answers a peer's CLAIM section. Raises ProtocolError."""
+        claim = decode_claim(payload)
+        if claim.stage == Stage.ENDED:
+            self.forget(node, claim.number)
+            return
+        is_granted = self.take(now_ms, node, claim)
+        if is_granted is not None:
+            self._outbox.peer(node, Priority.CONTROL, encode_grant(claim.number, is_granted))
+
+    def take(self, now_ms: int, node: NodeId, claim: Claim) -> bool | None:
+        """Notes a claim of ``node``. Returns whether the copy fits, or None if its size is not known yet."""
+        key = node, claim.number
+        copy = self._copies.get(key)
+        is_new = copy is None or copy.claim.size != claim.size
+        if copy is None:
+            copy = self._copies[key] = _Incoming(claim)
+        copy.claim, copy.heard_ms = claim, now_ms
+        if is_new:
+            self._judge(now_ms)
+        return copy.is_granted if copy.is_measured else None
+
+    def forget(self, node: NodeId, number: int) -> None:
+        """Frees the room of a copy that has ended."""
+        self._copies.pop((node, number), None)
+
+    def tick(self, now_ms: int) -> None:
+        """Forgets lapsed claims, and holds the others against the free space."""
+        if self._copies and now_ms >= self._judge_at_ms:
+            self._copies = {
+                key: copy for key, copy in self._copies.items() if now_ms - copy.heard_ms < LAPSE_MS
+            }
+            self._judge(now_ms)
+        self._disk.wants_room = now_ms < self._wants_room_until_ms
+
+    def _judge(self, now_ms: int) -> None:
+        self._judge_at_ms = now_ms + JUDGE_MS
+        room, promised = self._disk.room, 0
+        for copy in sorted(self._copies.values(), key=_precedence):
+            if not copy.is_measured:
+                continue
+            if now_ms >= copy.extra_until_ms:
+                copy.extra = 0
+            if room is None:
+                copy.is_granted = True
+            elif not copy.is_running:
+                copy.is_granted = not room.lacks(promised + copy.needed)
+            elif not room.lets_finish(copy.claim.stored, promised + copy.needed):
+                self._revoke(now_ms, copy)
+            if copy.is_granted:
+                promised += copy.needed
+            else:
+                self._wants_room_until_ms = now_ms + WARY_MS
+
+    def _revoke(self, now_ms: int, copy: _Incoming) -> None:
+        claim = copy.claim
+        copy.is_granted = False
+        copy.extra += claim.stored // 2
+        copy.extra_until_ms = now_ms + WARY_MS
+        what = "moving slots" if claim.move else "a snapshot"
+        self._outbox.log_warning(
+            f"the disk has no room left for {what} of group {claim.group}; it is abandoned"
+        )
+        if not claim.move:  # The rows of a move are replicated state, which only its sender can delete.
+            self._abandon_snapshot(claim.group)
+
+    @property
+    def lacking_bytes(self) -> int:
+        """How much more free space this node needs for all copies that wait for room; 0 if none waits."""
+        room, copies = self._disk.room, self._copies.values()
+        if room is None or not any(copy.is_refused for copy in copies):
+            return 0
+        return room.lacks(sum([copy.needed for copy in copies]))
+
+    def report(self) -> RoomReport | None:
+        """What the balancer must know of this disk; None if the disk has no limit."""
+        room, copies = self._disk.room, self._copies.values()
+        if room is None:
+            return None
+        promised = sum([copy.needed for copy in copies if copy.is_granted])
+        refused = {
+            copy.claim.group: copy.needed for copy in copies if copy.is_refused and not copy.claim.move
+        }
+        return RoomReport(room._replace(spare=room.spare - promised), refused)
+
+    def describe(self) -> list[IncomingCopy]:
+        """The copies, for the node's status."""
+        return [
+            {
+                "group": copy.claim.group,
+                "move": copy.claim.move or None,
+                "bytes": copy.claim.size if copy.is_measured else None,
+                "copied": min(copy.claim.copied, copy.claim.size) if copy.is_granted else 0,
+                "waits": copy.is_refused,
+            }
+            for copy in sorted(self._copies.values(), key=_precedence)[:SHOWN_MAX]
+        ]

@@ -1,0 +1,238 @@
+"""Measures the rows that this node wants to copy, and claims room for them on the nodes that get them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.primitives.host.layout import HostTable, after, host_prefix
+from quorate.primitives.levels import LEVEL_OF_CLAIMS
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.wire.records import U16
+from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.copying.claims import Claims
+from quorate.shards.engine.copying.pace import Pace
+from quorate.shards.engine.copying.wire import Claim, Stage, decode_grant, encode_claim
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.store import StateView, Store
+from quorate.shards.replica.interfaces.surroundings import NEVER_MS
+from quorate.shards.replica.system.state import SlotMove
+
+SLICE_ROWS: Final = 2000
+SLICE_BYTES: Final = 1 << 20
+"""One round measures at most about this much."""
+BYTES_A_SECOND: Final = 384 << 20
+REPEAT_MS: Final = 250
+WAITING_REPEAT_MS: Final = 1000
+AGAIN_MS: Final = 30_000
+AGAIN_FACTOR: Final = 20
+"""Rows that wait for room are measured again, since clients may delete some. The pause is ``AGAIN_MS``, plus
+this multiple of the time that measuring took."""
+
+_LENGTHS_BYTES: Final = 8
+"""A row is sent with the lengths of its key and value."""
+_Range = tuple[bytes, bytes | None]
+_OWNED: Final = host_prefix(GROUP_SLOT, HostTable.OWNED)
+
+
+class Permit:
+    """The right to send one copy. Its holder reads ``is_granted`` and ``is_refused``, and sets ``copied``."""
+
+    def __init__(
+        self,
+        claim: Claim,
+        source: GroupDriver,
+        rows: StateView,
+        ranges: Sequence[_Range],
+        node: NodeId | None,
+    ) -> None:
+        """``node`` gets the copy. None stands for all nodes of the claim's group."""
+        self.claim = claim
+        self.source: Final = source
+        self.node: Final = node
+        self.is_granted = False
+        """Whether the copy may start or go on."""
+        self.is_refused = False
+        """Whether a node has no room for it. While neither is true, an answer is missing."""
+        self.copied = 0
+        self.answers: dict[NodeId, bool | None] = {}
+        """The nodes that were asked, and whether each has room; None: it has not answered."""
+        self.repeat_ms = 0
+        self.began_ms = 0
+        self.again_ms = NEVER_MS
+        self._rows: Final = rows
+        self._ranges: Final = ranges
+        self._unread: list[_Range] = []
+        self.measured = 0
+
+    @property
+    def is_measuring(self) -> bool:
+        """Whether some rows have yet to be measured."""
+        return bool(self._unread)
+
+    def begin_measuring(self, now_ms: int) -> None:
+        """Starts with the first row."""
+        self._unread = list(reversed(self._ranges))
+        self.measured, self.began_ms, self.again_ms = 0, now_ms, NEVER_MS
+
+    def measure(self, now_ms: int, pace: Pace) -> None:
+        """Adds a slice of the rows to ``measured``."""
+        size = count = 0
+        while self._unread and count < SLICE_ROWS and size < SLICE_BYTES:
+            start, end = self._unread.pop()
+            for key, row in self._rows.scan(start, end):
+                size += len(key) + len(row) + _LENGTHS_BYTES
+                count += 1
+                if count >= SLICE_ROWS or size >= SLICE_BYTES:
+                    self._unread.append((key + b"\0", end))
+                    break
+        self.measured += size
+        pace.took(now_ms, size, count)
+
+
+class Permits:
+    """The permits for all copies that this node sends."""
+
+    def __init__(self, context: NodeContext, store: Store, claims: Claims) -> None:
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._working: Final = context.working_peers
+        self._levels: Final = context.forwarding.levels
+        self._send: Final = context.outbox.peer
+        self._unclaimed_bytes: Final = context.settings.unclaimed_bytes
+        self._store: Final = store
+        self._claims: Final = claims
+        self._open: Final[dict[int, Permit]] = {}
+        self._measuring: Final[list[Permit]] = []
+        self._pace: Final = Pace(BYTES_A_SECOND)
+        self._last = int.from_bytes(context.boot_id[:7], "big")
+        """The number of the latest claim. A node may still have claims from before this one's restart."""
+
+    def for_snapshot(self, now_ms: int, driver: GroupDriver, node: NodeId) -> Permit:
+        """Asks for room for a snapshot of a group on ``node``."""
+        # Even an empty group has a row for each of its slots. Without those, most are measured at once.
+        return self._ask(now_ms, driver, driver.group, 0, [(b"", _OWNED), (after(_OWNED) or b"", None)], node)
+
+    def for_move(self, now_ms: int, driver: GroupDriver, move: SlotMove) -> Permit:
+        """Asks for room for moving slots, on all nodes of the group that gets them."""
+        ranges: list[_Range] = [(U16.pack(slot), after(U16.pack(slot))) for slot in move.slots]
+        return self._ask(now_ms, driver, move.target, move.id, ranges, None)
+
+    def _ask(
+        self,
+        now_ms: int,
+        source: GroupDriver,
+        group: GroupId,
+        move: int,
+        ranges: Sequence[_Range],
+        node: NodeId | None,
+    ) -> Permit:
+        self._last += 1
+        claim = Claim(self._last, Stage.MEASURING, group, move, size=0, stored=0, copied=0)
+        permit = Permit(claim, source, self._store.state(source.group, source.epoch), ranges, node)
+        self._open[claim.number] = permit
+        permit.begin_measuring(now_ms)
+        self._measure(now_ms, permit)
+        return permit
+
+    def end(self, permit: Permit) -> None:
+        """Gives back the room of a copy that is done, or no longer wanted."""
+        if self._open.pop(permit.claim.number, None) is None:
+            return
+        if permit in self._measuring:
+            self._measuring.remove(permit)
+        for node in permit.answers:
+            if node == self._node:
+                self._claims.forget(node, permit.claim.number)
+            elif self._is_asked(node):
+                self._send(node, Priority.CONTROL, encode_claim(permit.claim._replace(stage=Stage.ENDED)))
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is being measured."""
+        return not self._measuring
+
+    def wake_in_ms(self, now_ms: int) -> int:
+        """The time until the next slice may be measured."""
+        return self._pace.wait_ms(now_ms)
+
+    def round(self, now_ms: int) -> None:
+        """Measures one slice, if the rate limit allows. The copies take turns."""
+        if self._measuring and not self._pace.wait_ms(now_ms):
+            self._measure(now_ms, self._measuring.pop(0))
+
+    def _measure(self, now_ms: int, permit: Permit) -> None:
+        permit.measure(now_ms, self._pace)
+        if permit.is_measuring:
+            self._measuring.append(permit)
+        elif permit.measured <= self._unclaimed_bytes:
+            self.end(permit)
+            permit.is_granted, permit.is_refused = True, False
+        else:
+            size, source = permit.measured, permit.source
+            stored = min(size, self._store.stored_bytes_max(source.group, source.epoch))
+            permit.claim = permit.claim._replace(stage=Stage.MEASURED, size=size, stored=stored)
+            permit.again_ms = now_ms + AGAIN_MS + AGAIN_FACTOR * (now_ms - permit.began_ms)
+            self._repeat(now_ms, permit)
+
+    def tick(self, now_ms: int) -> None:
+        """Repeats the claims that are due."""
+        for permit in self._open.values():
+            if now_ms >= permit.repeat_ms:
+                self._repeat(now_ms, permit)
+            if permit.is_refused and now_ms >= permit.again_ms:
+                permit.begin_measuring(now_ms)
+                self._measuring.append(permit)
+
+    def _repeat(self, now_ms: int, permit: Permit) -> None:
+        permit.repeat_ms = now_ms + (WAITING_REPEAT_MS if permit.is_refused else REPEAT_MS)
+        permit.answers = {
+            node: permit.answers.get(node) for node in self._nodes(permit) if self._is_asked(node)
+        }
+        self._tell(now_ms, permit)
+        self._conclude(now_ms, permit)
+
+    def _tell(self, now_ms: int, permit: Permit) -> None:
+        claim = permit.claim._replace(copied=permit.copied)
+        if permit.is_granted:
+            claim = claim._replace(stage=Stage.STARTED)
+        for node in permit.answers:
+            if node != self._node:
+                self._send(node, Priority.CONTROL, encode_claim(claim))
+            else:
+                permit.answers[node] = self._claims.take(now_ms, node, claim)
+
+    def _conclude(self, now_ms: int, permit: Permit) -> None:
+        """Grants a permit once all nodes have, and takes it back once one refuses."""
+        answers = list(permit.answers.values())
+        permit.is_refused = False in answers
+        if permit.is_refused:
+            permit.is_granted = False
+        elif not permit.is_granted and permit.claim.stage == Stage.MEASURED and all(answers):
+            permit.is_granted = True
+            # Before the first rows, or a node would ask again for the room that those have taken.
+            self._tell(now_ms, permit)
+
+    def _nodes(self, permit: Permit) -> list[NodeId]:
+        if permit.node is not None:
+            return [permit.node]
+        cluster = self._cluster.state
+        placed = () if cluster is None else cluster.placements.get(permit.claim.group, ())
+        return [replica.node for replica in placed]
+
+    def _is_asked(self, node: NodeId) -> bool:
+        """A node that is down gets the rows later, by a snapshot with a claim of its own. An older release
+        knows no claims."""
+        levels = self._levels.get(node)
+        return node == self._node or (
+            node in self._working and levels is not None and levels.know(LEVEL_OF_CLAIMS)
+        )
+
+    def answered(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """Takes a peer's GRANT section. Raises ProtocolError."""
+        number, is_granted = decode_grant(payload)
+        permit = self._open.get(number)
+        if permit is not None and node in permit.answers:
+            permit.answers[node] = is_granted
+            self._conclude(now_ms, permit)

@@ -1,0 +1,95 @@
+"""The sections by which nodes agree on room for copies. Only peers that know ``LEVEL_OF_CLAIMS`` get them."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.ids import GroupId
+from quorate.shards.replica.interfaces.room import Room
+from quorate.shards.replica.messages.wire import SectionKind, section
+
+
+class Stage:
+    """The stages of a claim. They are sent between nodes, so never renumber them."""
+
+    MEASURING: Final = 0
+    """The size is not known yet, so the claim only tells that a copy will come."""
+    MEASURED: Final = 1
+    STARTED: Final = 2
+    """All nodes have granted the claim. Until then, a node may give the room to a more urgent copy."""
+    ENDED: Final = 3
+
+
+class Claim(NamedTuple):
+    """A sender's request for room, and its progress."""
+
+    number: int
+    """Tells the copies of one sender apart."""
+    stage: int
+    group: GroupId
+    """The group that gets the rows."""
+    move: int
+    """The id of the slot move; 0 for a snapshot."""
+    size: int
+    """The size of the rows."""
+    stored: int
+    """The space that they take on a disk. It is less than ``size`` if they compress well."""
+    copied: int
+    """How much of ``size`` is sent."""
+
+
+class RoomReport(NamedTuple):
+    """What the leader of group 0 must know of a node's disk to place replicas."""
+
+    room: Room
+    """The room that granted copies leave."""
+    refused: Mapping[GroupId, int]
+    """The groups whose snapshots do not fit, each with the size that the node expects."""
+
+
+_CLAIM: Final = struct.Struct(">QBIQQQQ")
+_GRANT: Final = struct.Struct(">Q?")
+_ROOM: Final = struct.Struct(">qQ")
+_REFUSED: Final = struct.Struct(">IQ")
+
+
+def encode_claim(claim: Claim) -> bytes:
+    """Encodes a CLAIM section."""
+    return section(SectionKind.CLAIM, _CLAIM.pack(*claim))
+
+
+def decode_claim(payload: bytes) -> Claim:
+    """Decodes the payload of a CLAIM section. Raises ProtocolError."""
+    if len(payload) != _CLAIM.size:
+        raise ProtocolError("a malformed CLAIM section")
+    return Claim(*_CLAIM.unpack(payload))
+
+
+def encode_grant(number: int, is_granted: bool) -> bytes:
+    """Encodes the GRANT section that answers the claim with this number."""
+    return section(SectionKind.GRANT, _GRANT.pack(number, is_granted))
+
+
+def decode_grant(payload: bytes) -> tuple[int, bool]:
+    """Returns the number of the claim, and whether it is granted. Raises ProtocolError."""
+    if len(payload) != _GRANT.size:
+        raise ProtocolError("a malformed GRANT section")
+    number, is_granted = _GRANT.unpack(payload)
+    return number, is_granted
+
+
+def encode_room(report: RoomReport) -> bytes:
+    """Encodes a SPARE section."""
+    refused = [_REFUSED.pack(group, size) for group, size in report.refused.items()]
+    return section(SectionKind.SPARE, _ROOM.pack(*report.room) + b"".join(refused))
+
+
+def decode_room(payload: bytes) -> RoomReport:
+    """Decodes the payload of a SPARE section. Raises ProtocolError."""
+    if len(payload) < _ROOM.size or (len(payload) - _ROOM.size) % _REFUSED.size:
+        raise ProtocolError("a malformed SPARE section")
+    refused = {GroupId(group): size for group, size in _REFUSED.iter_unpack(payload[_ROOM.size :])}
+    return RoomReport(Room(*_ROOM.unpack_from(payload)), refused)

@@ -1,0 +1,99 @@
+"""Findings about copies of data: how far they are, and which disks have no room for them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.router.wire.answers import Cluster
+from quorate.router.wire.status import IncomingCopy
+from quorate.shards.engine.health.facts import NodeRow
+from quorate.shards.engine.health.wording import Reason, by_host, name_groups
+from quorate.shards.replica.system.hosts import host_of_node
+
+_MIB: Final = 1 << 20
+_REMEDY: Final = "Copying goes on by itself once you free space there, or enlarge the disk."
+
+
+def _mib(size: int) -> str:
+    """Rounds up, so that freeing that much is enough."""
+    return f"{-(-size // _MIB):,} MiB"
+
+
+def _progress(copies: Sequence[IncomingCopy]) -> str:
+    total = sum(copy["bytes"] or 0 for copy in copies)
+    if not total:
+        return "The data are being measured."
+    at_least = "at least " if any(copy["bytes"] is None for copy in copies) else ""
+    return f"Copied: {sum(copy['copied'] for copy in copies) // _MIB:,} of {at_least}{_mib(total)}."
+
+
+def moved_bytes(nodes: Sequence[NodeRow]) -> dict[int, IncomingCopy]:
+    """The progress of each large slot move, by its id. All nodes of the receiving group report it, and one
+    without room counts."""
+    copies = sorted((copy for node in nodes for copy in node["copies"]), key=lambda copy: copy["waits"])
+    return {copy["move"]: copy for copy in copies if copy["move"] is not None}
+
+
+def about_moves(cluster: Cluster, nodes: Sequence[NodeRow]) -> Reason:
+    """Describes the slot moves in progress."""
+    count, known = sum(move["slots"] for move in cluster["moves"]), moved_bytes(nodes)
+    figures = _progress(list(known.values())) if known else ""
+    return Reason("info", f"{count:,} slots are moving to another group.", "", "slots", figures=figures)
+
+
+def about_snapshots(nodes: Sequence[NodeRow]) -> list[Reason]:
+    """Returns a finding for each node that is receiving large snapshots."""
+    findings = []
+    for node in nodes:
+        copies = [copy for copy in node["copies"] if copy["move"] is None and not copy["waits"]]
+        if copies:
+            groups = name_groups(sorted({copy["group"] for copy in copies})).lower()
+            text = f"{node['name']} is receiving the data of {groups}."
+            findings.append(Reason("info", text, "", "groups", figures=_progress(copies)))
+    return findings
+
+
+def about_room(nodes: Sequence[NodeRow], cluster: Cluster | None) -> list[Reason]:
+    """Returns a finding for each host whose disk keeps a copy from starting."""
+    needed: dict[str, int] = {}
+    wanted: dict[str, int] = {}
+    for node in nodes:  # The processes of a host usually share its disk.
+        if node["lacking_bytes"]:
+            host = host_of_node(node["name"])
+            needed[host] = max(needed.get(host, 0), node["lacking_bytes"])
+    for lack in [] if cluster is None else cluster.get("lacks", []):
+        host, by_size = host_of_node(lack["name"]), needed if lack["needed"] else wanted
+        by_size[host] = max(by_size.get(host, 0), lack["bytes"])
+    findings = [
+        Reason(
+            "warning",
+            f"A copy of data waits for disk space on {host}.",
+            _REMEDY,
+            "nodes",
+            delays=True,
+            figures=f"{host} lacks {_mib(size)}.",
+        )
+        for host, size in needed.items()
+    ]
+    return findings + [
+        Reason(
+            "info",
+            f"{host} gets fewer replicas than its share, for lack of disk space.",
+            _REMEDY,
+            "nodes",
+            figures=f"{host} lacks {_mib(size)} for the next one.",
+        )
+        for host, size in wanted.items()
+        if host not in needed
+    ]
+
+
+def copy_delay(cluster: Cluster | None) -> str:
+    """Says when other nodes get the replicas of the host that is down; empty if they will not."""
+    if cluster is None or cluster["paused"] or not (left := cluster.get("copy_in_s")):
+        return ""
+    seconds = round(max(left.values()))
+    when = f"{round(seconds / 60)} min" if seconds >= 100 else f"{max(1, seconds)} s"
+    name = by_host(list(left), cluster["nodes"])[0]
+    return f"Unless {name} returns, other nodes get its replicas in {when}."
