@@ -117,7 +117,7 @@ def test_an_installation_deletes_the_rows_of_abandoned_snapshots(monkeypatch: py
     former = there.groups[GROUP].epoch
     while not live.rows.get((GROUP, former + 1)):
         engines.run(5)
-    there.snapshots.receiver._abandon(GROUP)
+    there.snapshots.receiver.abandon(GROUP)
     engines.run(3000)
     assert engines.have_met()
     live = engines.disks[NodeId(3)].live
