@@ -87,12 +87,15 @@ async def _cut(now: Moment) -> None:
 
 
 def fill_disks(hosts: Hosts) -> None:
-    """Other programs leave too little for the largest copies on some disks, and on those of new hosts."""
+    """Other programs leave too little for the largest copies on some disks, and on those of new hosts.
+
+    Group 0 and the tables of slots always fit: they are tiny beside a real reserve, but not beside this one.
+    """
     assert isinstance(hosts.site, SimulatedSite)
     for name in hosts.all:
         if hosts.random.random() < 0.5:
-            hosts.site.fill(name, hosts.random.randint(MIB, 4 * MIB))
-    hosts.site.spare_of_new = hosts.random.randint(MIB, 4 * MIB)
+            hosts.site.fill(name, hosts.random.randint(2 * MIB, 5 * MIB))
+    hosts.site.spare_of_new = hosts.random.randint(2 * MIB, 5 * MIB)
 
 
 async def _upgrade(now: Moment) -> None:

@@ -85,6 +85,8 @@ class Balancer:
         """The version of the last state for which moves of slots were planned."""
         self._asked = False
         """Whether nodes were asked for reports since the last plan."""
+        self._asked_of: set[NodeId] = set()
+        """The peers that got the last such request."""
         self._is_idle = False
         """Whether the balancer is waiting for a long interval. A change of the cluster's state ends the
         wait."""
@@ -256,6 +258,7 @@ class Balancer:
         self._sizes = {group: kept for group, kept in self._sizes.items() if now_ms - kept[1] < SIZE_KEPT_MS}
         if (room := self._room()) is not None:
             self._note_room(now_ms, self._node, room)
+        self._asked_of = set(self._connected)
         for node in self._connected:
             self._send(node, Priority.LOG, section(SectionKind.REPORT_ASK, b""))
         for report in self._reporter.reports(now_ms, self._unfinished()):
@@ -272,6 +275,8 @@ class Balancer:
                 self._log(now_ms, plan_drain(cluster, self.observations(now_ms)))
 
     def _plan_members(self, now_ms: int, cluster: ClusterState) -> None:
+        if self._disk.room is not None and not self._asked_of.issuperset(self._working):
+            return  # A node has just come, and has yet to tell whether its disk has room.
         incoming = Limits().incoming + len(cluster.placements) // GROUPS_FOR_ONE_MORE
         self._log(now_ms, plan_members(cluster, self.observations(now_ms), Limits(incoming=incoming)))
 
