@@ -17,6 +17,7 @@ import trio
 import quorate
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.primitives.wire.ids import GroupId
+from quorate.router.slots import slot_of_name
 from quorate.shards.replica.interfaces.store import Batch
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
@@ -255,3 +256,39 @@ def test_other_nodes_take_over_when_a_disk_is_full(disks: list[Path], tmp_path: 
     finally:
         for node in nodes:
             node.end()
+
+
+def test_a_slot_moves_only_once_the_disk_has_room(disks: list[Path], tmp_path: Path) -> None:
+    disk, port = disks[0], free_port(1)
+    flags = ["--name", "n1", "--data", str(disk / "n1"), "--listen", f"127.0.0.1:{port}", "--groups", "2"]
+    node = NodeProcess(flags, tmp_path / "err")
+
+    async def run() -> None:
+        async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
+            events = client.log("events")
+            for _ in range(60):
+                await events.append(os.urandom(200_000))
+            space = os.statvfs(disk)
+            reserve = (DISK_MIB << 20) // 4
+            with (disk / "other").open("wb") as other:
+                os.posix_fallocate(other.fileno(), 0, space.f_bavail * space.f_frsize - reserve - (20 << 20))
+            shard_map = await client.shard_map()
+            slot = slot_of_name(shard_map.salt, "", "events")
+            await client.admin("slot-move", shard_map.group(slot) % 2 + 1, slot, slot)
+            with trio.fail_after(GUARD_S):
+                while not (status := await client.status())["lacking_bytes"]:
+                    await trio.sleep(0.05)
+                [copy] = status["copies"]
+                assert copy["waits"] and 11_000_000 < copy["bytes"] < 13_000_000
+                await events.append("clients are served")
+                (disk / "other").unlink()
+                while (await client.admin("cluster"))["moves"]:
+                    await trio.sleep(0.05)
+            assert await events.size() == 61
+
+    try:
+        node.wait_until_ready()
+        trio.run(run)
+    finally:
+        node.end()
+    assert "the disk is full" not in node.said()

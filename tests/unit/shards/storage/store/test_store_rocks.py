@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from collections.abc import Iterator
@@ -449,3 +450,15 @@ def test_a_batch_is_written_as_soon_as_rocksdb_accepts_writes_again(opened: Open
     assert not any(store.write(batch) for _ in range(3))
     state.set_options({"level0_stop_writes_trigger": "50", "level0_slowdown_writes_trigger": "50"})
     assert store.write(batch)
+
+
+def test_the_bound_on_the_space_of_a_group_follows_its_rows_into_tables(opened: Opened) -> None:
+    store = opened.store
+    batch = store.batch(store.last_round + 1)
+    for number in range(100):
+        batch.put_state(GROUP, 1, b"%d" % number, os.urandom(50_000))
+    assert store.write(batch)
+    assert store.stored_bytes_max(GROUP, 1) >= 5_000_000
+    opened.reopen()
+    assert opened.store.stored_bytes_max(GROUP, 1) >= 5_000_000
+    assert opened.store.stored_bytes_max(GroupId(8), 1) < 1_000_000
