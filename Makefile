@@ -24,7 +24,7 @@
 .SUFFIXES:
 .PHONY: help dev tell-time test test-all test-long wheel fast test-fast lint generated docs docs-serve screenshot \
 	release install install-dev install-test install-docs install-bench install-peers install-peers-fast \
-	install-faults install-browser install-kubernetes lock clean
+	install-faults install-browser install-kubernetes install-kubelets lock clean
 
 # The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that can run a node and
 # was built with optimizations, or else the first that runs and is Python 3.11 or newer.
@@ -71,7 +71,7 @@ ifneq ($(and $(RECORDING),$(ARGS)),)
 $(error RECORD=1 records whole files, so it takes no ARGS)
 endif
 LINUX_GOALS := $(filter test-all test-long test-fast wheel fast release install-test install-peers% install-faults \
-	install-browser install-kubernetes,$(MAKECMDGOALS))
+	install-browser install-kubernetes install-kubelets,$(MAKECMDGOALS))
 ifneq ($(and $(LINUX_GOALS),$(filter Darwin,$(shell uname 2>/dev/null))),)
 $(error make $(LINUX_GOALS) needs Linux; run it in a container. On macOS, use make dev and make test)
 endif
@@ -254,6 +254,12 @@ install-browser:
 install-kubernetes: | $(BIN)/python
 	micromamba create --quiet --yes --prefix "$(abspath $(VENV))/kubernetes" --override-channels --channel conda-forge \
 		kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4 etcd
+
+# The same, and real kubelets with their container runtime, unpacked in .venv. Needs root, on Debian 12.
+install-kubelets: install-kubernetes
+	micromamba install --quiet --yes --prefix "$(abspath $(VENV))/kubernetes" --override-channels --channel conda-forge \
+		kubernetes-node=1.34 coredns
+	tests/kubernetes/cluster.sh install
 
 # Updates the lock files. Needs uv in the virtual environment.
 lock: | $(BIN)/python
