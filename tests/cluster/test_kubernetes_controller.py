@@ -1,4 +1,4 @@
-"""The controller brings a real cluster to what its resources say, with the rights that its chart gives it."""
+"""The controller creates what its resources say, with the rights that its chart gives it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import re
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,9 +17,9 @@ from quorate.ops.kubernetes.api import Api, path_of
 from quorate.ops.kubernetes.controller import Controller
 from quorate.ops.kubernetes.objects import VERSION
 from quorate.router.tls.certificates import Tls
-from tests.helpers.devprocess import ROOT, quorate
+from tests.helpers.devprocess import ROOT
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
-from tests.helpers.fake_pods import NAMESPACE, Pods, path
+from tests.helpers.fake_pods import NAMESPACE, path
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
@@ -79,62 +78,6 @@ async def controlled(
         nursery.start_soon(controller.run)
         yield controller
         nursery.cancel_scope.cancel()
-
-
-async def test_a_cluster_its_primitives_and_backups_follow_their_resources(tmp_path: Path) -> None:
-    with fake().serving() as api:
-        pods = Pods(api, "shop", tmp_path)
-
-        def is_ready(count: int) -> bool:
-            return (
-                condition(api, "clusters", "shop", "Ready")["status"] == "True"
-                and condition(api, "clusters", "shop", "Scaling")["status"] == "False"
-                and api.get(resource("clusters", "shop"))["status"]["readyReplicas"] == count
-            )
-
-        def status() -> object:
-            return api.get(resource("clusters", "shop")).get("status")
-
-        with pytest.raises(Refused, match="maximum"):
-            create(api, "Cluster", "shop", replicas=100, allowPlaintext=True)
-        create(api, "Cluster", "shop", allowPlaintext=True)
-        create(api, "Primitive", "users", cluster="shop", type="map", partitions=4, removal="Delete")
-        create(api, "Primitive", "jobs", cluster="shop", type="queue")
-        create(api, "Primitive", "odd", cluster="shop", type="heap")
-        addresses = [f"{pods.host(ordinal)}:7400" for ordinal in range(3)]
-        async with controlled(api, lambda cluster: addresses):
-            with pods.followed():
-                await until(lambda: is_ready(3), status)
-
-                for name in ("users", "jobs"):
-                    await until(lambda name=name: holds(api, "primitives", name, "Ready"))
-                done = await trio.to_thread.run_sync(
-                    lambda: quorate("primitive", "ls", "-w", "simple", url=pods.url)
-                )
-                assert done.stdout == "jobs\tqueue\t0\nusers\tmap\t4\n"
-                await until(lambda: "heap" in condition(api, "primitives", "odd", "Ready").get("message", ""))
-
-                # Both go, but only one takes its primitive with it.
-                for name in ("users", "jobs"):
-                    api.remove(resource("primitives", name))
-                listing = partial(quorate, "primitive", "ls", "-w", "simple", url=pods.url)
-                await until(lambda: listing().stdout == "jobs\tqueue\t0\n")
-                record = path("configmaps", "shop-primitives", "api/v1")
-                await until(lambda: not api.get(record).get("data"))
-
-                sizes = []
-                for wanted in (5, 3):
-                    create(api, "Cluster", "shop", replicas=wanted)
-                    await until(lambda wanted=wanted: is_ready(wanted), status)
-                for _, collection, _, item in api.events:
-                    if collection[1] == "statefulsets" and item["spec"]["replicas"] not in sizes[-1:]:
-                        sizes.append(item["spec"]["replicas"])
-                assert sizes == [3, 4, 5, 4, 3]
-                done = await trio.to_thread.run_sync(
-                    lambda: quorate("member", "ls", "-w", "simple", url=pods.url)
-                )
-                names = [line.split("\t")[1] for line in done.stdout.splitlines()]
-                assert names == ["shop-0", "shop-1", "shop-2"]
 
 
 async def test_a_recreated_backup_does_not_count_the_job_of_its_predecessor() -> None:

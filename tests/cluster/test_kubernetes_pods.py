@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,6 @@ import trio
 
 from quorate.ops.cli.common import administer
 from quorate.ops.kubernetes.cluster_client import reached
-from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.devprocess import quorate
 from tests.helpers.fake_kubernetes import FakeKubernetes
 from tests.helpers.fake_pods import Pods, path
@@ -45,15 +43,6 @@ def scale(pods: Pods, count: int) -> None:
     pods.api.put(path("configmaps", record, "api/v1"), {"metadata": {"name": record}})
     wanted = {"metadata": {"name": pods.name}, "spec": {"replicas": count}}
     pods.api.put(path("statefulsets", pods.name), wanted)
-
-
-def test_a_stateful_set_grows_shrinks_and_survives_a_lost_volume(api: FakeKubernetes, tmp_path: Path) -> None:
-    pods = Pods(api, "q", tmp_path)
-    pods.certificates = tmp_path / "certificates"
-    create_ca(pods.certificates, 1)
-    create_node(pods.certificates, "pod", tuple(pods.host(ordinal) for ordinal in range(4)), 1)
-    with pods.followed():
-        grow_and_shrink(pods)
 
 
 @pytest.mark.parametrize("host", ["worker", "worker" * 40], ids=["short", "long"])
@@ -88,34 +77,6 @@ def test_a_pod_keeps_its_zone_on_a_host_without_one(
             scale(pods, 1)
             pods.wait_until_ready(1)
             wait_until(lambda host=host: labels() == {"kubernetes-host": host, "zone": "west"}, state=labels)
-
-
-def grow_and_shrink(pods: Pods) -> None:
-    scale(pods, 3)
-    pods.wait_until_ready(3)
-    assert quorate("map", "put", "users", "alice", "1", url=pods.url).returncode == 0
-
-    scale(pods, 4)
-    pods.wait_until_ready(4)
-    assert members(pods) == [(f"q-{ordinal}", "active") for ordinal in range(4)]
-
-    pods.lose_volume(1)
-    pods.wait_until_ready(4)
-    deadline = time.monotonic() + GUARD_S
-    while sorted(members(pods)) != [(f"q-{ordinal}", "active") for ordinal in range(4)]:
-        assert time.monotonic() < deadline, (members(pods), pods.said(1))
-        time.sleep(0.2)
-
-    scale(pods, 2)  # Two pods leave together, one of them a founder.
-    pods.wait_until_ready(2)
-    assert sorted(members(pods)) == [("q-0", "active"), ("q-1", "active")]
-
-    # They come back, with the volumes that they had.
-    assert all((pods.volume(ordinal) / "removed").exists() for ordinal in (2, 3))
-    scale(pods, 4)
-    pods.wait_until_ready(4)
-    assert sorted(members(pods)) == [(f"q-{ordinal}", "active") for ordinal in range(4)]
-    assert quorate("map", "get", "users", "alice", url=pods.url).stdout == "1\n"
 
 
 def test_the_processes_of_a_pod_join_return_and_leave_together(api: FakeKubernetes, tmp_path: Path) -> None:

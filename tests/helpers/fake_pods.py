@@ -1,11 +1,12 @@
-"""Runs the pods of a stateful set as processes: what the kubelets and the controller of stateful sets do."""
+"""Runs the pods of a StatefulSet as processes, for tests that prepare or damage volumes between two starts.
+
+``tests/kubernetes/test_on_kubelets.py`` tests everything else about pods, on real kubelets.
+"""
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -15,14 +16,12 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from tests.helpers.devprocess import COMMAND, environment, kill_and_wait
 from tests.helpers.fake_kubernetes import FakeKubernetes
 from tests.helpers.waiting import GUARD_S
 
 NAMESPACE = "default"
-CERTIFICATES = {"ca": "ca.crt", "cert": "pod.crt", "key": "pod.key"}
 
 
 def path(plural: str, name: str, api: str = "apis/apps/v1") -> str:
@@ -49,8 +48,6 @@ class Pods:
         self.api, self.name, self.folder, self.founders = api, name, folder, founders
         self.options = options
         """More of them for each node."""
-        self.certificates: Path | None = None
-        """The folder with ca.crt, pod.crt and pod.key, if the nodes use TLS."""
         self.processes = 1
         self.settings = ["groups = 2"]
         """More lines of each node's configuration file."""
@@ -68,10 +65,7 @@ class Pods:
     @property
     def url(self) -> str:
         addresses = ",".join(f"{self.host(ordinal)}:7400" for ordinal in sorted(self.running))
-        if self.certificates is None:
-            return f"quorate://{addresses}"
-        files = (f"{name}={self.certificates / file}" for name, file in CERTIFICATES.items())
-        return f"quorates://{addresses}?{'&'.join(files)}"
+        return f"quorate://{addresses}"
 
     def command(self, action: str, ordinal: int) -> list[str]:
         return [
@@ -101,8 +95,6 @@ class Pods:
             'log-level = "warning"',
             f"processes = {self.processes}",
         ]
-        if self.certificates is not None:
-            lines += [f'tls-{name} = "{self.certificates / one}"' for name, one in CERTIFICATES.items()]
         file.write_text("\n".join(lines))
         return file
 
@@ -162,11 +154,6 @@ class Pods:
             for ordinal in [one for one in list(self.running) if one >= wanted and one not in self.leaving]:
                 self.leaving[ordinal] = threading.Thread(target=self._stop, args=(ordinal,))
                 self.leaving[ordinal].start()
-            self._update(found)
-            self._report(found)
-
-    def _update(self, found: dict[str, Any]) -> None:
-        """These pods do not follow the template."""
 
     def _start(self, ordinal: int) -> None:
         with self._lock, (self.folder / f"{ordinal}.log").open("ab") as log:
@@ -204,98 +191,3 @@ class Pods:
         process.terminate()
         process.wait()
         del self.running[ordinal], self.leaving[ordinal]
-
-    def _report(self, found: dict[str, Any]) -> None:
-        """The status of the stateful set."""
-        ready = sum(self.is_ready(ordinal) for ordinal in list(self.running) if ordinal not in self.leaving)
-        status = {
-            "observedGeneration": found["metadata"]["generation"],
-            "replicas": len(self.running),
-            "readyReplicas": ready,
-            "updatedReplicas": len(self.running),
-        }
-        if found.get("status") != status:
-            self.api.set_status(path("statefulsets", self.name), status)
-
-
-class TemplatePods(Pods):
-    """Pods without volume claims, which run what the stateful set's template says, and follow its changes.
-    Only paths and addresses differ from a real pod's."""
-
-    def __init__(self, api: FakeKubernetes, name: str, folder: Path) -> None:
-        super().__init__(api, name, folder)
-        self.templates: dict[int, dict[str, Any]] = {}
-        """What each pod was started with."""
-
-    def container(self, pod: dict[str, Any], ordinal: int) -> tuple[list[str], dict[str, str]]:
-        """Creates the volumes of a pod anew. Returns its command and its environment."""
-        [container] = pod["containers"]
-        root = self.volume(ordinal)
-        shutil.rmtree(root, ignore_errors=True)
-
-        def here(text: str) -> str:
-            text = re.sub(r"/(etc/quorate|var/lib/quorate|backups)\b", lambda one: f"{root}{one[0]}", text)
-            own = f"{self.name}-{ordinal}.{self.name}-nodes.{NAMESPACE}.svc"
-            text = text.replace(own, self.host(ordinal))
-            service = ",".join(f"{self.host(one)}:7400" for one in sorted({0, *self.running}))
-            text = text.replace(f"{self.name}.{NAMESPACE}.svc:7400", service)
-            return text.replace("[::]", self.host(ordinal))
-
-        volumes = {one["name"]: one for one in pod["volumes"]}
-        for mount in container["volumeMounts"]:
-            target = Path(here(mount["mountPath"]))
-            folder = target.parent if "subPath" in mount else target
-            folder.mkdir(parents=True, exist_ok=True)
-            for name, text in self._files(volumes[mount["name"]]).items():
-                (folder / name).touch(0o600)
-                (folder / name).write_text(here(text))
-        variables = {one["name"]: here(self._value(one, ordinal)) for one in container["env"]}
-        words = [re.sub(r"\$\((\w+)\)", lambda one: variables[one[1]], word) for word in container["args"]]
-        return [*COMMAND, *map(here, words)], environment(**variables)
-
-    def _secret(self, name: str) -> dict[str, str]:
-        data = self.api.get(path("secrets", name, "api/v1"))["data"]
-        return {key: base64.b64decode(value).decode() for key, value in data.items()}
-
-    def _files(self, volume: dict[str, Any]) -> dict[str, str]:
-        if "configMap" in volume:
-            return dict(self.api.get(path("configmaps", volume["configMap"]["name"], "api/v1"))["data"])
-        if "secret" not in volume:
-            return {}
-        data = self._secret(volume["secret"]["secretName"])
-        return {one["path"]: data[one["key"]] for one in volume["secret"].get("items", ())} or data
-
-    def _value(self, variable: dict[str, Any], ordinal: int) -> str:
-        source = variable.get("valueFrom")
-        if source is None:
-            return str(variable["value"])
-        if "secretKeyRef" in source:
-            return self._secret(source["secretKeyRef"]["name"])[source["secretKeyRef"]["key"]]
-        assert source == {"fieldRef": {"fieldPath": "metadata.name"}}
-        return f"{self.name}-{ordinal}"
-
-    def _start(self, ordinal: int) -> None:
-        template = self.api.get(path("statefulsets", self.name))["spec"]["template"]
-        command, variables = self.container(template["spec"], ordinal)
-        with (self.folder / f"{ordinal}.log").open("ab") as log:
-            self.running[ordinal] = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=variables
-            )
-        self.templates[ordinal] = template
-
-    def _stop(self, ordinal: int) -> None:
-        self.running[ordinal].terminate()
-        self.running[ordinal].wait()
-        del self.running[ordinal], self.leaving[ordinal]
-
-    def _update(self, found: dict[str, Any]) -> None:
-        """Stops the highest pod of another template, once those above it are ready."""
-        for ordinal in reversed(range(found["spec"]["replicas"])):
-            if ordinal in self.leaving or ordinal not in self.running:
-                return
-            if self.templates[ordinal] != found["spec"]["template"]:
-                self.leaving[ordinal] = threading.Thread(target=self._stop, args=(ordinal,))
-                self.leaving[ordinal].start()
-                return
-            if not self.is_ready(ordinal):
-                return

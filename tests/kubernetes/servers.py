@@ -22,12 +22,10 @@ from quorate.ops.nodes.issuing import create_ca, create_node
 
 Object = dict[str, Any]
 ADDRESS = "10.244.0.1"
-"""The computer, as pods see it."""
 PORT = 6443
 URL = f"https://{ADDRESS}:{PORT}"
 TOKEN = "administrator"
 SERVERS = ("etcd", "kube-apiserver", "kube-controller-manager")
-PROGRAMS = (*SERVERS, "kubectl", "helm", "ip", "unshare", "bwrap")
 _ALONE = "QUORATE_TRIAL_ALONE"
 
 

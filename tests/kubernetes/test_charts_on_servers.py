@@ -25,6 +25,7 @@ MANUAL = ROOT / "docs" / "run" / "kubernetes.md"
 HOST = "kubernetes.io/hostname"
 PLAIN = {"allowPlaintext": True}
 PROTECTED = {**PLAIN, "protectClaims": True}
+ON_DATABASE = {**PLAIN, "database": {"secretName": "shop-db"}}
 BACKUP = {"backup": {"schedule": "@yearly"}}
 
 
@@ -371,3 +372,36 @@ def test_a_running_cluster_refuses_only_a_new_restore(shop: Shop) -> None:
     shop.helm(values)
     for change in ("restore.claimName=other", "restore.file=a.backup"):
         assert "already has data" in shop.helm(values, "--set", change, fails=True)
+
+
+def test_the_chart_keeps_a_cluster_with_its_data(shop: Shop) -> None:
+    shop.helm(PLAIN)
+    shop.placed()
+    assert "the cluster's data is on volumes" in shop.helm(ON_DATABASE, fails=True)
+    shop.kubernetes.helm("-n", shop.namespace, "uninstall", "shop")
+    assert "delete the claim data-shop-0" in shop.helm(ON_DATABASE, fails=True)
+    shop.kubectl("delete", "pods", "--all", "--force")
+    shop.kubectl("delete", "pvc", "--all")
+    shop.helm(ON_DATABASE)
+    assert "the cluster's data is in the schema quorate" in shop.helm(PLAIN, fails=True)
+    other = shop.helm(ON_DATABASE, "--set", "database.schema=other", fails=True)
+    assert "the cluster's data is in the schema quorate" in other
+
+
+@pytest.mark.parametrize(
+    ("spec", "change", "reason"),
+    [
+        (PLAIN, ON_DATABASE, "cannot change between volumes and a database"),
+        (ON_DATABASE, {"database": None}, "cannot change between volumes and a database"),
+        (ON_DATABASE, {"database": {"schema": "other"}}, "the schema cannot change"),
+        (ON_DATABASE, {"stopSeconds": 60}, "stopSeconds does not apply"),
+        (ON_DATABASE, {"settings": {"leaders": "spread"}}, "settings.leaders does not apply"),
+        (PLAIN, {"replicas": 100}, "spec.replicas"),
+    ],
+)
+def test_the_api_server_refuses_an_unsupported_change_of_a_cluster(
+    shop: Shop, spec: Object, change: Object, reason: str
+) -> None:
+    shop.kubernetes.create(shop.namespace, resource("Cluster", "shop", VERSION, spec=spec))
+    patch = "patch", "cluster", "shop", "--type=merge", "-p", json.dumps({"spec": change})
+    assert reason in shop.kubernetes.run("kubectl", "-n", shop.namespace, *patch, fails=True)
