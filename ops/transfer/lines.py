@@ -1,8 +1,8 @@
-"""The fields of an export's lines. Data is plain JSON only if that gives back exactly its bytes, and an equal
-value after jq or JavaScript has rewritten the line: see :func:`_survives`.
+"""The fields of an export's lines. An import gives back exactly the exported bytes, even after jq or
+JavaScript has rewritten the lines: see :func:`_survives` and :func:`_keeps_form`.
 
-The other forms need no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
-``key_integer`` or with a text in place of an integer.
+That needs no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
+``key_integer``, ``exact``, or a text in place of an integer.
 """
 
 from __future__ import annotations
@@ -31,8 +31,7 @@ _NOUNS: Final[dict[type, str]] = {int: "an integer", str: "a text", bool: "true 
 
 
 def _survives(value: Any) -> bool:
-    """Whether a value is JSON that stays equal in a tool that reads all numbers as doubles. ``1.0`` counts,
-    although it may return as ``1``: users' scripts read such ordinary values from ``value``."""
+    """Whether a value is JSON that stays equal in a tool that reads all numbers as doubles."""
     if isinstance(value, int):
         return abs(value) <= _SAFE_INTEGER_MAX
     if isinstance(value, float):  # Such a tool writes these floats as integers with other digits.
@@ -42,6 +41,18 @@ def _survives(value: Any) -> bool:
     if isinstance(value, dict):
         return all(map(_survives, value.values()))
     return value is None or isinstance(value, str)
+
+
+def _keeps_form(value: Any) -> bool:
+    """Whether such a tool also keeps the form of a value that survives it. It writes ``1.0`` as ``1``, and
+    JavaScript moves keys of digits to the front. Scripts read such ordinary values, so they stay in
+    ``value``, and ``exact`` repeats them."""
+    if isinstance(value, dict):
+        has_index = len(value) > 1 and any(key.isdigit() for key in value)
+        return not has_index and all(map(_keeps_form, value.values()))
+    if isinstance(value, list):
+        return all(map(_keeps_form, value))
+    return not (isinstance(value, float) and value.is_integer())
 
 
 def encode_line(line: Line) -> str:
@@ -78,7 +89,9 @@ def value_field(encoded: bytes) -> Line:
         value, is_exact = None, False
     if is_exact and isinstance(value, bytes):
         return {"value_base64": b64encode(value).decode()}
-    return {"value": value} if is_exact and _survives(value) else {"value_cbor": b64encode(encoded).decode()}
+    if not is_exact or not _survives(value):
+        return {"value_cbor": b64encode(encoded).decode()}
+    return {"value": value} if _keeps_form(value) else {"value": value, "exact": b64encode(encoded).decode()}
 
 
 def count_field(encoded: bytes) -> Line:
@@ -150,6 +163,8 @@ class Fields:
         value = self.take("value")
         if not _is_json(value):
             raise ValueError('"value" has a number that is not finite; use "value_cbor" for it')
+        if "exact" in self._left and decode_value(exact := self._base64("exact")) == value:
+            return exact  # Otherwise a user has edited the value.
         return encode_value(value)
 
     def data(self, name: str) -> bytes:

@@ -36,7 +36,7 @@ FIXTURES = Path(__file__).parents[1] / "fixtures"
 BIG = 2**53 + 3
 FRAGILE = [2.0**60, 2**53, 2**63 - 1, -(2**63), {"at": [BIG]}]
 """Values that jq or JavaScript would round as plain JSON."""
-PLAIN = [None, 1, 0.1, 5e-324, 2**53 - 1, str(BIG), "é\u2028\n", {"9": 0, "10": 0, "b": 1, "a": [True]}]
+PLAIN = [None, 1, 0.1, 5e-324, 2**53 - 1, str(BIG), "é\u2028\n", {"b": 1, "a": [True]}]
 VALUES = [
     *({"value": value} for value in PLAIN),
     *({"value_cbor": b64encode(encode_value(value)).decode()} for value in FRAGILE),
@@ -346,11 +346,16 @@ def test_an_export_survives_the_real_tools(run, url, tmp_path, tool) -> None:
     assert by_type(output(run, "export")) == by_type(sample(*LARGE, of=LARGE))
 
 
-def test_ordinary_values_stay_readable_for_scripts(run, url) -> None:
-    value = {"price": 10.0, "7": 1e22}
+@pytest.mark.parametrize("value", [10.0, -0.0, {"price": 10.0}, [1e22], {"b": 1, "7": 2}], ids=str)
+def test_an_ordinary_value_stays_readable_and_editable_and_keeps_its_form(run, url, tmp_path, value) -> None:
     with quorate.blocking.connect(url) as client:
         client.value("v").set(value)
-    assert f'{{"value": {json.dumps(value)}}}' in output(run, "export")
+    exported = output(run, "export")
+    assert f'{{"value": {json.dumps(value)}, ' in exported
+    output(run, "import", saved(tmp_path, through_doubles(exported)), "--replace")
+    assert output(run, "export") == exported
+    output(run, "import", saved(tmp_path, exported.replace(f": {json.dumps(value)},", ": 3,")), "--replace")
+    assert '{"value": 3}' in output(run, "export")
 
 
 def test_leases_with_large_ids_stay_apart(run, url, tmp_path) -> None:
