@@ -116,6 +116,9 @@ class Registration:
             return  # The cluster has removed this node, or given its name to another.
         if listed != own_info:
             self._log(node_record(own_info))
+        system = self._groups[SYSTEM_GROUP]
+        if not (system.applied_inherited if system.leads else system.replica.has_caught_up):
+            return  # The record replaces all labels, so it would drop those that this replica lacks yet.
         member = state.members[own_id]
         labels = self._labelled(labels_after_start(member.labels, self._labels))
         if labels != member.labels and state.level >= LEVEL_OF_CHANGES:
