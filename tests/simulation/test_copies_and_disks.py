@@ -181,6 +181,20 @@ def test_a_copy_is_abandoned_and_frees_its_bytes_if_room_runs_out(name, tmp_path
 
 
 @pytest.mark.long("seeds")
+def test_data_that_came_in_one_burst_do_not_reach_a_new_replica_by_the_log(tmp_path):
+    async def scene(hosts: Hosts) -> None:
+        async with hosts.client() as client:
+            await client.value("burst").set(bytes(900_000))
+        await trio.sleep(3)
+        hosts.site.spare_of_new = TIGHT
+        await add_replica(hosts)
+        await until_said(hosts, "n4 lacks")
+
+    log = play(tmp_path, 3, scene, groups=1, has_small_disks=True)
+    assert not [line for line in log if "the disk is full" in line]
+
+
+@pytest.mark.long("seeds")
 def test_a_replica_goes_to_the_node_that_has_room(tmp_path):
     async def scene(hosts: Hosts) -> None:
         await write_log(hosts)

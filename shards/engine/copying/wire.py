@@ -52,7 +52,7 @@ class RoomReport(NamedTuple):
 
 _CLAIM: Final = struct.Struct(">QBIQQQQ")
 _GRANT: Final = struct.Struct(">Q?")
-_ROOM: Final = struct.Struct(">qQ")
+_ROOM: Final = struct.Struct(">qQQ")
 _REFUSED: Final = struct.Struct(">IQ")
 
 

@@ -28,7 +28,7 @@ class _Debt(NamedTuple):
 def _copying(status: NodeStatus) -> object:
     """A value that changes whenever the node sends or receives a part of a snapshot."""
     transfers = [transfer for replica in status["groups"] for transfer in replica["snapshots"]]
-    return status.get("snapshots"), transfers
+    return status.get("snapshots", {}), transfers
 
 
 class ReplicaProgress:

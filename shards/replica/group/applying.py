@@ -584,11 +584,15 @@ class LogCut:
         if (not sizes or sizes[-1][0] != written) and len(sizes) < SIZES_MAX:
             sizes.append((written, total))
         index = max(written - settings.log_tail_entries, self._index_at(total - settings.log_tail_bytes))
+        first = self._log.first_index()
+        # A whole log would bring a new replica its data without a snapshot, and so without a claim.
+        is_whole = first == 1 and total > settings.unclaimed_bytes
+        if is_whole:
+            index = max(index, first)
         if needed is not None and needed < index:
             index = max(needed, self._index_at(total - settings.log_held_bytes))
-        first = self._log.first_index()
         # A log with this many bytes is cut even if it has few entries.
-        is_large = self._index_at(total - 2 * settings.log_tail_bytes) >= first
+        is_large = is_whole or self._index_at(total - 2 * settings.log_tail_bytes) >= first
         if index < first + (0 if is_large else min(CUT_MIN, settings.log_tail_entries)):
             return
         while len(sizes) > 1 and sizes[1][0] <= index:

@@ -70,6 +70,7 @@ class DiskSpace:
         "is_wanted",
         "keeps",
         "reserve",
+        "table_bytes",
     )
 
     def __init__(
@@ -91,6 +92,8 @@ class DiskSpace:
         """The free bytes at the last check, less the writes since."""
         self._short_since_s: float | None = None
         """The time since which the disk has been full; None while it has room."""
+        self.table_bytes = 0
+        """The size of the store's tables, which the store updates."""
         self.is_wanted = False
         """Set while copies lack room, so that the store frees the space of removed rows sooner."""
         self.gives_up = False

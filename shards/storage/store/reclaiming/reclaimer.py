@@ -92,6 +92,8 @@ class Reclaimer:
         """Compacts one key range in each column family that needs it, unless the pause after the last
         compaction still lasts. Blocks."""
         began_s = self._now()
+        tables = [table for family in self._removals for table in self._compactor.tables(family)]
+        self._space.table_bytes = sum([table.size for table in tables])
         is_urgent = self._space.is_low or self._scans.lost_s > _URGENT_LOST_S
         rest_s = self._rest_s / _URGENCY if is_urgent else self._rest_s
         if began_s < max(self._compacted_s.values()) + rest_s:
@@ -118,11 +120,10 @@ class Reclaimer:
             removals.divide(tables)
             if self._space.is_low:
                 span = removals.take_urgent(self._space.free)
-            elif self._space.is_wanted:
-                span = removals.take_urgent(self._space.free - self._space.reserve)
             else:
                 lost_s = self._scans.lost_s if family == STATE else 0.0
-                span = removals.take_paid(self._now() - self._compacted_s[family], lost_s)
+                spare = self._space.free - self._space.reserve if self._space.is_wanted else 0
+                span = removals.take_paid(self._now() - self._compacted_s[family], lost_s, spare)
             self._is_compacting = span is not None
             return span
 

@@ -114,25 +114,27 @@ class Removals:
         for cell in cells:
             self._count(cell, span.rows / len(cells))
 
-    def take_paid(self, waited_s: float, lost_s: float) -> Span | None:
+    def take_paid(self, waited_s: float, lost_s: float, spare: int = 0) -> Span | None:
         """Returns the key range with the most deleted rows and resets its counts, if compacting it is worth
         the cost; otherwise None.
 
         The bytes to rewrite must fit into a budget. It grows with the deleted rows, with ``waited_s``, the
         time since the last compaction, and with ``lost_s``, the time that scans have since spent on skipping
-        deleted rows.
+        deleted rows. While space is wanted, the budget is at least ``spare``, the bytes that a compaction can
+        take without filling the disk.
         """
         span = self._densest()
-        if span is None or span.rows < ROWS_MIN:
+        if span is None or (span.rows < ROWS_MIN and spare <= 0):
             return None
         paid = span.rows * _BYTES_A_ROW + waited_s * _BYTES_A_SECOND + lost_s * _BYTES_A_LOST_SECOND
+        paid = max(paid if span.rows >= ROWS_MIN else 0.0, float(spare))
         lower_bytes = sum(
             [table.size for table in tables_in(span, self._tables) if table.level not in _UPPER]
         )
         return self._take(span) if paid >= self._upper_bytes() + lower_bytes else None
 
     def take_urgent(self, free_bytes: int) -> Span | None:
-        """Chooses what to compact when the disk lacks room. Returns the key range with the most deleted
+        """Chooses what to compact when the disk is nearly full. Returns the key range with the most deleted
         rows, and resets that range's count of them. One deleted row is enough, since it may be large. Returns
         None if no rows were deleted, or if only a few were and the compaction may need more than
         ``free_bytes``."""

@@ -40,10 +40,15 @@ def test_copies_that_fit_only_one_at_a_time_take_turns() -> None:
     assert node.ask(2, 500) and node.ask(2, 500, copied=0)
     assert node.ask(1, 500) is False
     assert node.claims.lacking_bytes == 500 + 500 + 2 * RESERVE - 1300
-    assert node.claims.report() == ((800, RESERVE), {1: 500})
+    assert node.claims.report() == ((800, RESERVE, 0), {1: 500})
     node.claims.forget(2, 2)
     node.has(1300)
     assert node.ask(1, 500)
+
+
+def test_even_a_small_copy_leaves_room_for_compactions_of_a_large_store() -> None:
+    assert not Room(spare=8, reserve=RESERVE, stored=0).lacks(2)
+    assert Room(spare=8, reserve=RESERVE, stored=5000).lacks(2) == RESERVE
 
 
 def test_a_snapshot_takes_the_room_of_a_move_only_until_that_has_started() -> None:

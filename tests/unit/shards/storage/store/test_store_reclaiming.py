@@ -143,15 +143,18 @@ def test_slow_scans_shorten_the_rest() -> None:
     assert len(spans) == 2
 
 
-def test_the_rows_of_an_abandoned_copy_are_compacted_once_their_space_is_wanted() -> None:
+def test_the_rows_of_an_abandoned_copy_are_compacted_once_their_space_is_wanted_and_that_fits() -> None:
     spans: list[Span] = []
-    compactor: Any = SimpleNamespace(tables=lambda family: (), compact=lambda _, span: spans.append(span))
-    space: Any = SimpleNamespace(is_low=False, is_wanted=False, free=2, reserve=1)
+    compactor: Any = SimpleNamespace(tables=lambda family: TABLES, compact=lambda _, span: spans.append(span))
+    space: Any = SimpleNamespace(is_low=False, is_wanted=False, free=9 * TABLE_BYTES, reserve=TABLE_BYTES)
     reclaimer = Reclaimer(compactor, space, ScanTiming(), count(0.0).__next__)
     reclaimer.removed([], [(STATE, b"a", b"b")])
     reclaimer.step()
     assert not spans
-    space.is_wanted = True
+    space.is_wanted, space.free = True, TABLE_BYTES + 1
+    reclaimer.step()
+    assert not spans
+    space.free = 9 * TABLE_BYTES
     reclaimer.step()
     assert len(spans) == 1
 
