@@ -6,7 +6,7 @@
 #   make test ARGS="tests/unit -x"    the tests that these arguments to pytest name, long ones too, on the sources
 #   make test-all                     every kind of test once, on the compiled wheel if there is a C compiler;
 #                                     takes 7 to 15 minutes, after installing and compiling. Takes ARGS, too
-#   make test-long                    the other tests, and more seeds; takes one to two hours
+#   make test-long                    the other tests, and more seeds; takes two to three hours
 #   make test-long PART=releases      only these parts, with commas; docs/develop/testing.md lists them. Takes ARGS, too
 #   make test RECORD=1                also record how long each file takes; the same for test-all and test-long
 #   make lint                         ruff, its check of the format, the manual's links, and mypy for Linux and macOS
