@@ -524,7 +524,9 @@ class Engine:
         if ticks > PAUSE_TICKS:
             for driver in self.groups.values():
                 driver.paused(now_ms, ticks * self.settings.tick_ms)
-        self.journal.tick(now_ms, is_disk_full=bool(self.disk.shortage))
+        self.journal.tick(
+            now_ms, is_disk_full=bool(self.disk.shortage), lacks_room=self.snapshots.claims.is_waiting
+        )
         counted = min(ticks, TICKS_A_ROUND_MAX)
         self.hung_disks.tick(counted * self.settings.tick_ms, self.timing)
         self._elections.tick(now_ms, counted)

@@ -100,7 +100,7 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
         elif before and not shortage:
             log.warning("the disk has space again, so the node takes new data")
         engine.disk.shortage = shortage
-        engine.disk.room = Room(space.free - space.reserve, space.reserve, space.table_bytes)
+        engine.disk.room = Room(space.spare, space.reserve, space.table_bytes)
         space.is_wanted = engine.disk.wants_room
         engine.disk.is_full = bool(shortage) and (
             now - since >= HAND_OVER_PATIENCE_S

@@ -98,6 +98,8 @@ async def rebalance(
             notice(f"these are only the first {len(plan['steps'])} steps")
         if moving := cluster["changing_groups"]:
             notice(f"replicas are still moving in {moving} of the groups: see `quorate status`")
+        elif cluster["moves"]:
+            notice("slots are still moving: see `quorate status`")
         elif not _tell_lacks(cluster) and not plan["steps"]:
             notice("the cluster is balanced: there is nothing to do")
         return await write_result(common.write, Rows(["step"], [{"step": step} for step in plan["steps"]]))

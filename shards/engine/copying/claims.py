@@ -25,6 +25,8 @@ class _Incoming:
 
     def __init__(self, claim: Claim) -> None:
         self.claim = claim
+        self.size = 0
+        """The space that all its rows take on this disk."""
         self.heard_ms = 0
         self.is_granted = False
         self.extra = 0
@@ -49,8 +51,8 @@ class _Incoming:
         """The bytes that it has yet to put on the disk."""
         claim = self.claim
         if not self.is_running:
-            return claim.stored + self.extra
-        return claim.stored * max(0, claim.size - claim.copied) // max(1, claim.size)
+            return self.size + self.extra
+        return self.size * max(0, claim.size - claim.copied) // max(1, claim.size)
 
 
 def _precedence(copy: _Incoming) -> tuple[bool, int, int]:
@@ -85,7 +87,7 @@ class Claims:
         """Notes a claim of ``node``. Returns whether the copy fits, or None if its size is not known yet."""
         key = node, claim.number
         copy = self._copies.get(key)
-        is_new = copy is None or copy.claim.size != claim.size
+        is_new = copy is None or (copy.claim.size, copy.claim.stored) != (claim.size, claim.stored)
         if copy is None:
             copy = self._copies[key] = _Incoming(claim)
         copy.claim, copy.heard_ms = claim, now_ms
@@ -116,9 +118,11 @@ class Claims:
                 copy.extra = 0
             if room is None:
                 copy.is_granted = True
-            elif not copy.is_running:
+                continue
+            copy.size = room.size_here(copy.claim.size, copy.claim.stored)
+            if not copy.is_running:
                 copy.is_granted = not room.lacks(promised + copy.needed)
-            elif not room.lets_finish(copy.claim.stored, promised + copy.needed):
+            elif not room.lets_finish(copy.size, promised + copy.needed):
                 self._revoke(now_ms, copy)
             if copy.is_granted:
                 promised += copy.needed
@@ -128,7 +132,7 @@ class Claims:
     def _revoke(self, now_ms: int, copy: _Incoming) -> None:
         claim = copy.claim
         copy.is_granted = False
-        copy.extra += claim.stored // 2
+        copy.extra += copy.size // 2
         copy.extra_until_ms = now_ms + WARY_MS
         what = "moving slots" if claim.move else "a snapshot"
         self._outbox.log_warning(
@@ -138,10 +142,15 @@ class Claims:
             self._abandon_snapshot(claim.group)
 
     @property
+    def is_waiting(self) -> bool:
+        """Whether a copy is waiting for room."""
+        return bool(self._copies) and any(copy.is_refused for copy in self._copies.values())
+
+    @property
     def lacking_bytes(self) -> int:
         """How much more free space this node needs for all copies that wait for room; 0 if none waits."""
         room, copies = self._disk.room, self._copies.values()
-        if room is None or not any(copy.is_refused for copy in copies):
+        if room is None or not self.is_waiting:
             return 0
         return room.lacks(sum([copy.needed for copy in copies]))
 

@@ -36,7 +36,7 @@ class Claim(NamedTuple):
     size: int
     """The size of the rows."""
     stored: int
-    """The space that they take on a disk. It is less than ``size`` if they compress well."""
+    """The space that they take on the sender's disk. It is less than ``size`` if they compress well."""
     copied: int
     """How much of ``size`` is sent."""
 

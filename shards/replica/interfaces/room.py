@@ -26,6 +26,11 @@ class Room(NamedTuple):
     stored: int = 0
     """The size of the store's tables."""
 
+    def size_here(self, size: int, compressed: int) -> int:
+        """The space that rows take on this disk. The store compresses only its older tables, so up to a
+        reserve of them is there in full ``size``."""
+        return min(size, compressed + self.reserve)
+
     def lacks(self, size: int) -> int:
         """How many more free bytes the disk needs before a copy of ``size`` bytes may start."""
         working = _OVERHEAD_COPIES * size + min(self.stored, self.reserve)

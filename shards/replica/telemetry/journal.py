@@ -52,6 +52,7 @@ class Journal:
         "_counts",
         "_events",
         "_is_disk_full",
+        "_lacks_room",
         "_next",
         "_refused",
         "_seconds",
@@ -71,7 +72,7 @@ class Journal:
         self._before = [0] * _BUCKETS
         self._refused = 0
         self._state: ClusterState | None = None
-        self._is_disk_full = False
+        self._is_disk_full = self._lacks_room = False
         self.add(now_ms, "started")
 
     def add(self, now_ms: int, kind: str, **fields: Any) -> None:
@@ -87,10 +88,13 @@ class Journal:
             self._next += 1
             self._slow.append(Happening(self._next, now_ms, "slow", line))
 
-    def tick(self, now_ms: int, *, is_disk_full: bool = False) -> None:
+    def tick(self, now_ms: int, *, is_disk_full: bool = False, lacks_room: bool = False) -> None:
         """Records the load once a second, and adds events for won elections and for a disk that becomes full
         or has space again. Call it several times a second. ``is_disk_full`` says that the node accepts no new
-        data."""
+        data, and ``lacks_room`` that a copy to it is waiting for disk space."""
+        if lacks_room and not self._lacks_room:
+            self.add(now_ms, "copy waits")
+        self._lacks_room = lacks_room
         if is_disk_full is not self._is_disk_full:
             self._is_disk_full = is_disk_full
             self.add(now_ms, "disk full" if is_disk_full else "disk has space")

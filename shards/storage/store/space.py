@@ -157,6 +157,13 @@ class DiskSpace:
         return self.free
 
     @property
+    def spare(self) -> int:
+        """The free space at the last check that data may take: neither the reserve, nor that of a ballast
+        file which is still to be created."""
+        is_due = self.keeps and not self._file.exists()
+        return self.free - self.reserve - (self.reserve // _KEPT_DIVISOR if is_due else 0)
+
+    @property
     def must_keep(self) -> bool:
         """Whether to create the ballast file now, a placeholder that is deleted to free space when the disk
         is full. True if that file is enabled, does not exist yet, and the disk has enough space for it."""

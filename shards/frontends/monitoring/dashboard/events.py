@@ -135,6 +135,8 @@ def _about_chore(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
         return "warning", f"{event['node']} stays down, so other nodes get its replicas"
     if kind == "absence":
         return "good", f"{event['node']} no longer counts as absent"
+    if kind == "copy waits":
+        return "warning", "has no room on its disk for a copy of data"
     if kind == "doubling":
         return "info", f"the groups began to double to {event['count']}"
     if kind == "slots even":

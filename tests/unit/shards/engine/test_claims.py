@@ -51,6 +51,13 @@ def test_even_a_small_copy_leaves_room_for_compactions_of_a_large_store() -> Non
     assert Room(spare=8, reserve=RESERVE, stored=5000).lacks(2) == RESERVE
 
 
+@pytest.mark.parametrize(("size", "needed"), [(77, 4 * 77), (5000, 1 + 3 * RESERVE)])
+def test_rows_that_compress_well_still_need_room_until_they_are_compressed(size, needed) -> None:
+    node = Receiver(10)
+    assert node.claims.take(0, 2, Claim(1, Stage.MEASURED, 1, 0, size, stored=1, copied=0)) is False
+    assert node.claims.lacking_bytes == needed - 10
+
+
 def test_a_snapshot_takes_the_room_of_a_move_only_until_that_has_started() -> None:
     for copied, winner in ((None, 1), (0, 2)):
         node = Receiver(1300)

@@ -39,7 +39,9 @@ async def test_clients_wait_for_another_node_only_if_one_could_take_over_from_a_
     engines.run(8000)
     engine = engines.up[NodeId(1)]
     shortage = Shortage.LOW
-    space: Any = SimpleNamespace(check=lambda former: shortage, free=0, reserve=1 << 20, must_keep=False)
+    space: Any = SimpleNamespace(
+        check=lambda former: shortage, free=0, spare=0, table_bytes=0, reserve=1 << 20, must_keep=False
+    )
     waker: Any = SimpleNamespace(wake=lambda: None)
 
     async def is_full_after(seconds: float) -> bool:

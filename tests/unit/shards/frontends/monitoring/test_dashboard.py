@@ -305,6 +305,8 @@ def test_drains_repairs_and_doublings_are_events() -> None:
     ):
         state = state._replace(settings=settings)
         journal.state_changed(1, state)
+    for _ in range(2):
+        journal.tick(2, lacks_room=True)
     journal.state_changed(2, state._replace(placements={**state.placements, 1: repaired}))
     feed.add(100, "n1", journal.describe(3, 0)["events"], {}, is_own=True)
     assert [one["text"] for one in feed.shown.values()][1:] == [
@@ -315,6 +317,7 @@ def test_drains_repairs_and_doublings_are_events() -> None:
         "n2 was drained because it is slow",
         "n2 is no longer drained",
         "n3 stays down, so other nodes get its replicas",
+        "has no room on its disk for a copy of data",
         "n3 no longer has a replica of group 1",
         "n4 began to get a replica of group 1",
     ]
