@@ -14,14 +14,14 @@ import trio
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.codec import unpack
-from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import ShardMap
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.placement import InitialCluster
-from quorate.shards.replica.system.records import admit_record
+from quorate.shards.replica.system.records import admit_record, forget_record
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.bootstrap import Compatibility, Founder, Joined, Statement, encode_statement
@@ -215,6 +215,8 @@ class Peers:
         refusal = objection_to_joining(self._engine.cluster, hello)
         if refusal is not None:
             raise PeerRefused(refusal)
+        if hello.node:
+            return await self._admission_of_member(hello)
         record = admit_record(
             hello.name,
             request.client_address,
@@ -237,6 +239,22 @@ class Peers:
                     return admission(state, NodeId(node), ReplicaId(replica))
                 if code == Code.CONDITION:
                     raise PeerRefused(Refusal(RefusalCode.STOP, result.decode()))
+                await trio.sleep(RETRY_S)
+        raise PeerRefused(NO_LEADER)
+
+    async def _admission_of_member(self, hello: Hello) -> Admission:
+        """Tells a node that was admitted earlier where the others are. Group 0 must not be asked to admit it:
+        it may have removed the node without this one knowing yet, and would add it anew."""
+        with trio.move_on_after(ADMIT_S):
+            while True:
+                # No node has the id 0, so the record changes nothing. It only shows that there is a leader.
+                code, _ = await ask_system_group(self._engine.propose, self._wake, forget_record(NodeId(0)))
+                state = self._engine.cluster
+                if (refusal := objection_to_joining(state, hello)) is not None:
+                    raise PeerRefused(refusal)
+                if code == Code.OK and state is not None and hello.node in state.members:
+                    own = [one.replica for one in state.placements[SYSTEM_GROUP] if one.node == hello.node]
+                    return admission(state, NodeId(hello.node), own[0] if own else ReplicaId(0))
                 await trio.sleep(RETRY_S)
         raise PeerRefused(NO_LEADER)
 

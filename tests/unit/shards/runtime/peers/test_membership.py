@@ -109,6 +109,34 @@ def test_a_node_keeps_its_id_while_it_replays_the_time_of_an_earlier_node_with_i
     assert peers.hello(Purpose.CARRY, "n1").node == 5
 
 
+async def test_a_member_that_has_missed_a_removal_does_not_admit_the_removed_node_anew() -> None:
+    cluster, engine = Cluster(), FakeEngine()
+    cluster.apply(admit_record(*NEW))
+    engine.cluster = cluster.state
+    placed = cluster.state.placements[SYSTEM_GROUP]
+    cluster.apply(place_record(SYSTEM_GROUP, placed, placed[:-1]))
+    cluster.apply(forget_record(NodeId(4)))
+
+    def propose(record, answered) -> None:
+        answer = cluster.apply(record)
+        answered(answer.code, answer.result)
+
+    engine.propose, before = propose, cluster.state
+    peers = Peers(
+        Joined("n1", b"\1" * 16, "client:1", "peer:1", b"c" * 16),
+        engine,
+        name="n1",
+        store_id=b"\1" * 16,
+        boot_id=bytes(16),
+        node_ids={"n1": NodeId(1)},
+        clock=SystemClock(),
+        wake=engine.wake,
+    )
+    admitted = await peers.admit(hello(4, "n4", b"4" * 16), JoinRequest(NEW[1], NEW[2], False, ()))
+    assert (admitted.node, admitted.replica) == (4, placed[-1].replica)
+    assert cluster.state == before
+
+
 def lost(*nodes: int) -> Cluster:
     cluster = Cluster(level=LEVEL)
     for node in nodes:
