@@ -126,7 +126,7 @@ class World:
 
 
 @pytest.fixture
-def world(monkeypatch: pytest.MonkeyPatch, autojump_clock: object) -> Any:
+def world(monkeypatch: pytest.MonkeyPatch) -> Any:
     world = World()
 
     @asynccontextmanager
@@ -138,7 +138,9 @@ def world(monkeypatch: pytest.MonkeyPatch, autojump_clock: object) -> Any:
 
 
 @pytest.mark.parametrize("refusal", ["", "the balancer is paused"], ids=["begun", "refused"])
-async def test_a_surplus_pod_waits_only_until_it_is_wanted_again(world: Any, refusal: str) -> None:
+async def test_a_surplus_pod_waits_only_until_it_is_wanted_again(
+    world: Any, autojump_clock: object, refusal: str
+) -> None:
     world.refusal = refusal
     with trio.fail_after(HOUR_S):
         async with trio.open_nursery() as nursery:
@@ -148,7 +150,7 @@ async def test_a_surplus_pod_waits_only_until_it_is_wanted_again(world: Any, ref
             world.replicas = 2
 
 
-async def test_a_pod_goes_on_leaving_while_the_api_server_is_down(world: Any) -> None:
+async def test_a_pod_goes_on_leaving_while_the_api_server_is_down(world: Any, autojump_clock: object) -> None:
     with trio.fail_after(HOUR_S):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(leave, world, "default", PLACE, 7400, None)
@@ -160,7 +162,7 @@ async def test_a_pod_goes_on_leaving_while_the_api_server_is_down(world: Any) ->
 
 
 async def test_a_surplus_pod_gives_each_reason_to_wait_once(
-    world: Any, capsys: pytest.CaptureFixture[str]
+    world: Any, autojump_clock: object, capsys: pytest.CaptureFixture[str]
 ) -> None:
     world.refusal = "group 1 has no quorum"
     async with trio.open_nursery() as nursery:
@@ -186,7 +188,7 @@ def test_a_surplus_pod_names_the_nodes_that_cannot_take_its_data() -> None:
     assert "q-0 cannot be reached; there is no room on q-2" in waits_for(world.cluster, "q-1")
 
 
-async def test_a_pod_that_starts_cancels_only_its_own_removal(world: Any) -> None:
+async def test_a_pod_that_starts_cancels_only_its_own_removal(world: Any, autojump_clock: object) -> None:
     for node in world.nodes:
         node["state"] = "leaving"
     world.refusal = "group 0 has no leader"
