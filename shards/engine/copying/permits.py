@@ -112,20 +112,22 @@ class Permits:
     def for_snapshot(self, now_ms: int, driver: GroupDriver, node: NodeId) -> Permit:
         """Asks for room for a snapshot of a group on ``node``."""
         # Even an empty group has a row for each of its slots. Without those, most are measured at once.
-        return self._ask(now_ms, driver, driver.group, 0, [(b"", _OWNED), (after(_OWNED) or b"", None)], node)
+        ranges: list[_Range] = [(b"", _OWNED), (after(_OWNED) or b"", None)]
+        return self._ask(now_ms, driver, ranges, group=driver.group, move=0, node=node)
 
     def for_move(self, now_ms: int, driver: GroupDriver, move: SlotMove) -> Permit:
         """Asks for room for moving slots, on all nodes of the group that gets them."""
         ranges: list[_Range] = [(U16.pack(slot), after(U16.pack(slot))) for slot in move.slots]
-        return self._ask(now_ms, driver, move.target, move.id, ranges, None)
+        return self._ask(now_ms, driver, ranges, group=move.target, move=move.id, node=None)
 
     def _ask(
         self,
         now_ms: int,
         source: GroupDriver,
+        ranges: Sequence[_Range],
+        *,
         group: GroupId,
         move: int,
-        ranges: Sequence[_Range],
         node: NodeId | None,
     ) -> Permit:
         self._last += 1

@@ -149,5 +149,5 @@ class Moves:
     def _start(self, state: ClusterState, driver: GroupDriver, move: SlotMove) -> None:
         epochs = {slot: state.shard_map.epoch(slot) for slot in move.slots}
         self._running[move.id] = OutgoingMove(
-            self._context, driver, move, epochs, self._sender, self._permits
+            self._context, driver, move, epochs, self._sender, permits=self._permits
         )
