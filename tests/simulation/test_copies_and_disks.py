@@ -97,9 +97,9 @@ async def replace(hosts: Hosts) -> None:
 async def catch_up(hosts: Hosts) -> None:
     await hosts.site.stop("n3", is_kill=False)
     async with hosts.client() as client:
-        for number in range(20):
-            await client.value("more").set(bytes(10_000) + bytes([number]))
-    await trio.sleep(3)
+        for number in range(3):  # The log is cut only where the state was written.
+            await client.value("more").set(bytes(80_000) + bytes([number]))
+            await trio.sleep(2)
     await hosts.restart(hosts.all["n3"])
 
 

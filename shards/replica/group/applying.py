@@ -588,7 +588,7 @@ class LogCut:
         # A whole log would bring a new replica its data without a snapshot, and so without a claim.
         is_whole = first == 1 and total > settings.unclaimed_bytes
         if is_whole:
-            index = max(index, first)
+            index = max(index, min(written, CUT_MIN))
         if needed is not None and needed < index:
             index = max(needed, self._index_at(total - settings.log_held_bytes))
         # A log with this many bytes is cut even if it has few entries.
