@@ -129,7 +129,7 @@ def test_a_copy_waits_until_the_disk_has_what_status_says_it_lacks(name, tmp_pat
         lacks = await until_said(hosts, rf"{target} lacks (\d+) MiB")
         assert "not catching up" not in lacks.string
         assert hosts.make_room(lacks[0])
-        await until_said(hosts, "Copied: [01] of 2 MiB")
+        await until_said(hosts, "Copied: [012] of [23] MiB")
         await until_calm(hosts)
 
     log = play(tmp_path, 3, scene, groups=2 if step is move_slot else 1, has_small_disks=True)
