@@ -12,7 +12,7 @@ anew before they delete them; all that run at a time fit into one reserve."""
 _MARGIN_DIVISOR: Final = 4
 """A running copy ends this part of the reserve short of it, since the node notices only after a delay."""
 _UNKNOWN_DIVISOR: Final = 16
-"""A replica that nobody has measured counts as this part of the reserve. That covers a small group, which
+"""A replica of unknown size counts as this part of the reserve. That covers a small group, which
 arrives without a claim."""
 
 
