@@ -21,13 +21,17 @@ _TESTS = str(Path(__file__).parents[1])
 
 
 def wait_until(
-    holds: Callable[[], object], seconds: float = GUARD_S, state: Callable[[], object] = lambda: ""
+    holds: Callable[[], object],
+    seconds: float = GUARD_S,
+    state: Callable[[], object] = lambda: "",
+    *,
+    pause_s: float = PAUSE_S,
 ) -> Any:
     """Returns the first true result of ``holds``. Fails after ``seconds``, with the ``state`` it found."""
     deadline = time.monotonic() + seconds
     while not (result := holds()):
         assert time.monotonic() < deadline, state()
-        time.sleep(PAUSE_S)
+        time.sleep(pause_s)
     return result
 
 

@@ -6,7 +6,6 @@ import contextlib
 import ctypes
 import json
 import subprocess
-import time
 import zipfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -14,7 +13,7 @@ from typing import Any
 
 from tests.compat.former import PACKAGES
 from tests.helpers.devprocess import ROOT, environment
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 from tests.kubernetes.servers import Object
 
 SCRIPT = Path(__file__).with_name("cluster.sh")
@@ -28,11 +27,7 @@ PODS_S = 5 * GUARD_S
 
 def until(holds: Callable[[], object], state: Callable[[], object] = lambda: "") -> Any:
     """Like ``wait_until``, for checks that start kubectl, and so take more CPU time."""
-    deadline = time.monotonic() + PODS_S
-    while not (result := holds()):
-        assert time.monotonic() < deadline, state()
-        time.sleep(1)
-    return result
+    return wait_until(holds, PODS_S, state, pause_s=1.0)
 
 
 def compiled_wheel() -> Path | None:
