@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from tests.helpers.by_snapshot import GROUP, Engines
+from tests.helpers.stepped_engines import GROUP, Engines
 
 
 class Counted(Engines):

@@ -13,7 +13,7 @@ from quorate.router.slots import slot_of_name
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from tests.helpers.by_snapshot import Engines
+from tests.helpers.stepped_engines import Engines
 
 LIMIT = 100_000
 SMALL, AMPLE = NodeId(1), NodeId(2)

@@ -18,7 +18,7 @@ from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.placement import InitialCluster
-from tests.helpers.by_snapshot import Clock
+from tests.helpers.stepped_engines import Clock
 
 SESSION = b"s" * 16
 HEADER_BYTES = 8

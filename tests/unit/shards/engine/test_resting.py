@@ -15,7 +15,7 @@ from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.messages.wire import SectionKind, encode_read_reply, sections
-from tests.helpers.by_snapshot import GROUP, SETTINGS, Engines
+from tests.helpers.stepped_engines import GROUP, SETTINGS, Engines
 
 OFF = replace(SETTINGS, raft=Config(tail_bytes_max=1))
 

@@ -2,7 +2,7 @@
 
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_keepalive
 from quorate.shards.engine.keepalives import WAITING_MAX
-from tests.helpers.by_snapshot import GROUP, Engines
+from tests.helpers.stepped_engines import GROUP, Engines
 
 TRIP_MS = 5
 """A ReadIndex round takes no longer here."""

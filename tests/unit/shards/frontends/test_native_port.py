@@ -50,7 +50,7 @@ from quorate.shards.frontends.gate.gate import NO_NEWS, Gate
 from quorate.shards.frontends.native import ClientServer
 from quorate.shards.replica.system.access import NO_ACCESS, Access, Token
 from quorate.shards.replica.system.timing import USUAL
-from tests.helpers.by_hand import FrameStream, Witness
+from tests.helpers.frame_stream import FrameStream, Witness
 from tests.helpers.router_server import until
 from tests.helpers.waiting import GUARD_S
 

@@ -29,7 +29,7 @@ from quorate.shards.node.maintenance import (
 from quorate.shards.replica.interfaces.surroundings import Shortage
 from quorate.shards.replica.system.access import EXPIRY
 from quorate.shards.runtime.process.certificate import NodeCertificateCheck
-from tests.helpers.by_snapshot import Engines
+from tests.helpers.stepped_engines import Engines
 
 
 async def test_clients_wait_for_another_node_only_if_one_could_take_over_from_a_full_one(

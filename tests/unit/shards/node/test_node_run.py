@@ -22,7 +22,7 @@ from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartError
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
-from tests.helpers.by_hand import FrameStream
+from tests.helpers.frame_stream import FrameStream
 from tests.helpers.ports import free_port, free_ports
 
 pytestmark = pytest.mark.cluster

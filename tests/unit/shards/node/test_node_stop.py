@@ -18,9 +18,9 @@ from quorate.shards.frontends import native
 from quorate.shards.node.driver import Driver
 from quorate.shards.node.node import run_node
 from quorate.shards.runtime.process.config import NodeConfig
-from tests.helpers.by_hand import FrameStream
 from tests.helpers.certificates import files
 from tests.helpers.devprocess import free_port
+from tests.helpers.frame_stream import FrameStream
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster

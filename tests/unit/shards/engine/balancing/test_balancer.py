@@ -11,7 +11,7 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.replica.system.records import member_record, setting_record
 from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
-from tests.helpers.by_members import Growing
+from tests.helpers.growing_engines import Growing
 
 CLIENT = 7
 

@@ -6,7 +6,7 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.types import EntryKind, Membership
 from quorate.shards.replica.interfaces.surroundings import Shortage
-from tests.helpers.by_snapshot import GROUP, Engines
+from tests.helpers.stepped_engines import GROUP, Engines
 
 
 def leading(engines: Engines) -> dict[int, int]:

@@ -16,8 +16,8 @@ from quorate.shards.replica.interfaces.store import ReplicaIdentity
 from quorate.shards.replica.messages.wire import encode_raft
 from quorate.shards.replica.system.records import member_record, setting_record
 from quorate.shards.replica.system.state import Member, NodeState, PlacedReplica, Setting
-from tests.helpers.by_members import LEARNER, LEAVING, VOTER, Growing
-from tests.helpers.by_snapshot import GROUP
+from tests.helpers.growing_engines import LEARNER, LEAVING, VOTER, Growing
+from tests.helpers.stepped_engines import GROUP
 
 
 def moved() -> Growing:

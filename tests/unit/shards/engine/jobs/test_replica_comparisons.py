@@ -12,7 +12,7 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.jobs import replica_comparisons as replicas
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.levels import Levels
-from tests.helpers.by_snapshot import GROUP, SETTINGS, Engines
+from tests.helpers.stepped_engines import GROUP, SETTINGS, Engines
 
 INTERVAL_MS = 300
 WAIT_MS = 2000

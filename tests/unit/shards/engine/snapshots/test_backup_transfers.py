@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.shards.engine.snapshots.backups import CUT_SILENCE_MS, TRANSFERS_MAX
-from tests.helpers.by_snapshot import GROUP, Engines
+from tests.helpers.stepped_engines import GROUP, Engines
 
 
 def test_the_limit_refuses_a_new_transfer_but_no_retry() -> None:

@@ -30,7 +30,7 @@ from quorate.shards.engine.snapshots.wire import (
 )
 from quorate.shards.frontends.monitoring.health import checks
 from quorate.shards.replica.group.hashing import HashJob
-from tests.helpers.by_snapshot import GROUP, Engines
+from tests.helpers.stepped_engines import GROUP, Engines
 
 SENDING = "quorate.shards.engine.snapshots.sending"
 

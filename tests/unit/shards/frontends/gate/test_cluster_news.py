@@ -13,8 +13,8 @@ from quorate.shards.frontends.gate.cluster_news import PATIENCE_S, QUESTION, Clu
 from quorate.shards.replica.system.records import level_record, switch_record
 from quorate.shards.replica.system.state import SYSTEM_VOTERS_MAX
 from quorate.shards.replica.system.timing import Timing
-from tests.helpers.by_members import Growing
-from tests.helpers.by_snapshot import Engines
+from tests.helpers.growing_engines import Growing
+from tests.helpers.stepped_engines import Engines
 
 
 def ask(engines: Engines, node: NodeId) -> int | None:

@@ -25,9 +25,9 @@ from quorate.shards.frontends.monitoring.dashboard.pages import Pages
 from quorate.shards.replica.system.state import PlacedReplica, Setting, SlotMove
 from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import Journal
-from tests.helpers.by_snapshot import Engines
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import free_port
+from tests.helpers.stepped_engines import Engines
 from tests.helpers.waiting import guard_each_wait
 from tests.unit.shards.frontends.monitoring.test_cluster_health import NODE
 

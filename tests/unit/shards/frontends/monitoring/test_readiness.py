@@ -13,7 +13,7 @@ from quorate.shards.engine.health.readiness import is_ready
 from quorate.shards.frontends.monitoring.health import checks
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
-from tests.helpers.by_snapshot import GROUP, SETTINGS, Engines
+from tests.helpers.stepped_engines import GROUP, SETTINGS, Engines
 
 SLOW = NodeId(3)
 STEPS_MAX = 600

@@ -31,8 +31,8 @@ from quorate.raftgroup.types import Index, Term
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.group.timers import OUTAGE_MS, Uptime
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
-from tests.helpers.by_snapshot import GROUP, NODES, Engines
 from tests.helpers.local_group import OnePrimitive
+from tests.helpers.stepped_engines import GROUP, NODES, Engines
 
 TTL_MS = 3000
 SESSION = b"s" * 16

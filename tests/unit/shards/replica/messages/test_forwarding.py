@@ -22,7 +22,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from quorate.shards.replica.messages.forwarding import CONNECTION_BITS, Forwarding
-from tests.helpers.by_snapshot import GROUP, Engines
+from tests.helpers.stepped_engines import GROUP, Engines
 
 SLOT, EPOCH = SlotId(7), 1
 

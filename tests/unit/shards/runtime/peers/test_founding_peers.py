@@ -23,7 +23,7 @@ from quorate.shards.runtime.peers.bootstrap import Founder, Started
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.peers.peers import Peers
 from quorate.shards.runtime.process.config import Address, NodeFailed, NodeRemoved, StartError, address_text
-from tests.helpers.by_hand import Witness
+from tests.helpers.frame_stream import Witness
 from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S
 

@@ -36,7 +36,7 @@ from quorate.shards.runtime.peers.handshake import (
 from quorate.shards.runtime.peers.membership import Admission, JoinRequest
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.process.config import Address
-from tests.helpers.by_hand import FrameStream, Witness
+from tests.helpers.frame_stream import FrameStream, Witness
 from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S
 

@@ -6,7 +6,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Term
 from quorate.shards.engine.elections import FEW
 from quorate.shards.storage.store.log_times import SAVED_MS, LogTimes, MemoryNotes
-from tests.helpers.by_snapshot import GROUP, NODES, Engines
+from tests.helpers.stepped_engines import GROUP, NODES, Engines
 
 RUNS_MS, DOWN_MS = 2000, 700
 LAST = (Term(3), Index(17))

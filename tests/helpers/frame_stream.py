@@ -1,4 +1,4 @@
-"""What tests of real connections share: frames by hand, and waiting for what somebody remembers."""
+"""Helpers for tests of real connections: a stream of frames, and a wait for a condition."""
 
 from __future__ import annotations
 

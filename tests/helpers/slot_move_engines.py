@@ -35,7 +35,7 @@ from quorate.primitives.wire.records import (
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.system.records import begin_move_record, level_record
 from quorate.shards.replica.system.state import ClusterState
-from tests.helpers.by_snapshot import Engines
+from tests.helpers.stepped_engines import Engines
 
 A, B = GroupId(1), GroupId(2)
 _PART = -1000

@@ -19,7 +19,7 @@ from quorate.shards.replica.system.records import (
     setting_record,
 )
 from quorate.shards.replica.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole, Setting
-from tests.helpers.by_snapshot import GROUP, Engines
+from tests.helpers.stepped_engines import GROUP, Engines
 
 NEW = ReplicaId(0)
 VOTER, LEARNER, LEAVING = ReplicaRole.VOTER, ReplicaRole.LEARNER, ReplicaRole.LEAVING
