@@ -1,0 +1,74 @@
+"""The requests that change one setting of the cluster, and that need only the cluster's state to check it.
+
+``replicas-set`` is in ``cluster_admin.py``, because it depends on which nodes are up.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any, Final
+
+from quorate.primitives.levels import LEVEL_OF_COPIES
+from quorate.shards.engine.admin.outcome import COPIES_NEED_UPGRADE, Outcome, Refusal, check_types
+from quorate.shards.replica.system.hosts import ZONE
+from quorate.shards.replica.system.records import setting_record
+from quorate.shards.replica.system.state import ClusterState, Setting
+from quorate.shards.replica.system.timing import USUAL, Timing, describe_timing, timing_of
+
+SPARE_AFTER_MIN_S: Final = 1
+COPY_AFTER_MIN_S: Final = 1
+
+
+def pause(cluster: ClusterState, arguments: list[Any]) -> Outcome:
+    """Serves the admin request ``pause`` with the arguments ``[whether to pause]``. Pauses or resumes the
+    balancer."""
+    check_types(arguments, [bool])
+    record = setting_record(Setting.PAUSED, arguments[0] or None)
+    return Outcome({"paused": arguments[0]}, [record])
+
+
+def set_spare_after(cluster: ClusterState, arguments: list[Any]) -> Outcome:
+    """Serves the admin request ``spare-after`` with the arguments ``[seconds]``. Sets how long a node
+    must be away before a spare takes its place."""
+    check_types(arguments, [float])
+    seconds = arguments[0]
+    if not SPARE_AFTER_MIN_S <= seconds < math.inf:
+        raise Refusal(f"a spare waits at least {SPARE_AFTER_MIN_S} s, not {seconds:g} s")
+    return Outcome({"spare_after_s": seconds}, [setting_record(Setting.SPARE_AFTER, seconds)])
+
+
+def set_copy_after(cluster: ClusterState, arguments: list[Any]) -> Outcome:
+    """Serves the admin request ``copy-after`` with the arguments ``[seconds]``. Sets how long a node must
+    be down before others get its replicas; 0: never."""
+    check_types(arguments, [float])
+    if cluster.level < LEVEL_OF_COPIES:
+        raise Refusal(COPIES_NEED_UPGRADE)
+    seconds = arguments[0]
+    if seconds and not COPY_AFTER_MIN_S <= seconds < math.inf:
+        raise Refusal(f"replicas are copied after at least {COPY_AFTER_MIN_S} s, not {seconds:g} s")
+    return Outcome({"copy_after_s": seconds}, [setting_record(Setting.COPY_AFTER, seconds)])
+
+
+def set_timing(cluster: ClusterState, arguments: list[Any]) -> Outcome:
+    """Serves the admin request ``timing`` with the arguments ``[election timeout, heartbeat interval]``.
+    Sets both, in milliseconds. -1 leaves a value unchanged."""
+    check_types(arguments, [int, int])
+    timing = Timing(
+        *[old if new == -1 else new for old, new in zip(timing_of(cluster), arguments, strict=True)]
+    )
+    if objection := timing.objection():
+        raise Refusal(objection)
+    value = None if timing == USUAL else [timing.election_ms, timing.heartbeat_ms]
+    return Outcome(describe_timing(timing), [setting_record(Setting.TIMING, value)])
+
+
+def set_leader_zone(cluster: ClusterState, arguments: list[Any]) -> Outcome:
+    """Serves the admin request ``leader-zone`` with the arguments ``[zone]``. Sets the preferred zone for
+    leaders. An empty string removes the preference."""
+    check_types(arguments, [str])
+    zone = arguments[0] or None
+    zones = {dict(member.labels).get(ZONE, "") for member in cluster.members.values()} - {""}
+    if zone is not None and zone not in zones:
+        known = f"there are {', '.join(sorted(zones))}" if zones else "start nodes with --label zone=NAME"
+        raise Refusal(f"no node is in the zone {zone[:100]!r}: {known}")
+    return Outcome({"leader_zone": zone}, [setting_record(Setting.LEADER_ZONE, zone)])
