@@ -11,9 +11,9 @@ from quorate.primitives.wire.operations import Body, Boolean, Bytes, Number, Ope
 from quorate.primitives.wire.records import U64, Internal, Type, encode_internal
 
 SLOTS_MAX: Final = 64
-"""The slots of one transaction."""
+"""The maximum number of slots in one transaction."""
 PAUSE_MS_MAX: Final = 300_000
-"""The longest pause for a backup. Only thousands of groups need that much."""
+"""The longest pause that a backup may request. Only a cluster with thousands of groups needs that long."""
 _ID_BYTES: Final = 24
 _SLOT: Final = Number("slot", 0, SLOTS - 1)
 _ATTEMPT: Final = Bytes("attempt", _ID_BYTES, _ID_BYTES)
@@ -64,11 +64,12 @@ class NodeOp:
     """The operations of INTERNAL records with the type CATALOG. Each may be repeated. Never renumber."""
 
     FINISH: Final = 1
-    """A client's FINISH, as its leader logs it."""
+    """A client's FINISH command, in the form in which the leader logs it."""
     FINISH_ALL: Final = 2
     """Finishes the attempts whose ids are in the body."""
     RESOLVE: Final = 3
-    """OK: the attempt is committed. CONDITION: it never will be, or all its slots have finished."""
+    """Asks for an attempt's decision. OK: the attempt is committed. CONDITION: it never will be, or all its
+    slots have finished."""
     FORGET: Final = 4
     """Removes the decisions of the attempts whose ids are in the body. CONDITION: the group is paused."""
     PAUSE: Final = 5
@@ -95,21 +96,21 @@ class Share(NamedTuple):
 
 
 def attempt_id(session_id: bytes, number: int) -> bytes:
-    """The id of a session's attempt. It has the session's secret, so only that client and the nodes know
-    it."""
+    """Returns the id of a session's attempt. The id contains the session's secret, so only that client and
+    the nodes know it."""
     return session_id + U64.pack(number)
 
 
 def session_of_attempt(attempt: bytes) -> bytes:
-    """The session id in an attempt's id."""
+    """Returns the id of the session that made an attempt."""
     return attempt[: -U64.size]
 
 
 def split_attempts(body: bytes) -> list[bytes]:
-    """The ids of attempts in a record's body."""
+    """Splits a record's body into attempt ids."""
     return [body[at : at + _ID_BYTES] for at in range(0, len(body), _ID_BYTES)]
 
 
 def node_record(op: int, args: list[Any], body: bytes = b"") -> bytes:
-    """Encodes one of :class:`NodeOp`."""
+    """Encodes an INTERNAL record for an operation of :class:`NodeOp`."""
     return encode_internal(Internal(Type.CATALOG, op, args, body))

@@ -1,9 +1,10 @@
 """Reads unsigned big-endian numbers from bytes, for the decoders that every call goes through.
 
-Compiled, these functions are a few CPU instructions, where a struct makes a tuple and an object
-for each field. Interpreted, single bytes are slower than a struct, so they use one.
+Compiled, these functions are a few CPU instructions, whereas a struct allocates a tuple and an object for
+each field. In the interpreter, reading byte by byte is slower, so the 4-byte and 8-byte readers use a struct
+there.
 
-The caller checks the length first: beyond the end they raise ``IndexError`` or ``struct.error``.
+The caller must check the length first. A read beyond the end raises ``IndexError`` or ``struct.error``.
 """
 
 from __future__ import annotations

@@ -11,11 +11,11 @@ class Claim(NamedTuple):
     session: int
     """The session's number in the partition's slot."""
     waits: bool
-    """Whether it waits."""
+    """True if the session waits, False if it holds."""
     what: str = ""
     """The thing that it holds or wants, in words; empty if there is only one thing."""
     key: bytes = b""
-    """The encoded key of the map whose lock this is."""
+    """For the lock on a key of a map: the encoded key."""
     number: int = 0
-    """The token of what is held, or the sequence of the command that waits. It tells this claim from a later
-    one of the same session."""
+    """The holder's fencing token, or the sequence number of the waiting command. It distinguishes this claim
+    from a later one of the same session."""

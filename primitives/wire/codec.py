@@ -49,7 +49,7 @@ _ENVELOPE_LEVELS_MAX: Final = ENVELOPE_DEPTH_MAX + 1
 """The depth limit for cbor2, which also counts the pair that :func:`_decode` puts around its input."""
 
 ERROR_CHARS_MAX: Final = 200
-"""The part of cbor2's message that is passed on: it may repeat its input."""
+"""The number of characters kept from cbor2's error message, which may quote the whole input."""
 
 _KNOWN_TAGS: Final = (
     0,
@@ -79,7 +79,8 @@ _KNOWN_TAGS: Final = (
 """The tags that cbor2 decodes without calling ``tag_hook``. A test looks for new ones."""
 
 _DATETIME: Final[list[Any]] = [kind for kind in datetime.__mro__ if kind.__module__ == "datetime"][:1]
-"""The real class. freezegun replaces it in each global variable by a subclass, which msgspec refuses."""
+"""The real ``datetime`` class, kept in a list. freezegun replaces the class in every global variable by a
+subclass, which msgspec refuses."""
 
 
 def _refuse(value: object, immutable: bool) -> NoReturn:
@@ -102,18 +103,18 @@ _MARK: Final = b"quorate!"
 _MARK_ITEM: Final = b"\x48" + _MARK
 
 _ONE_SHORT: Final = tuple(bytes((0x81, 0x40 + size)) for size in range(24))
-"""By length: the start of an envelope with one short byte string. Most commands have only a key as argument,
-so they are encoded and decoded without cbor2."""
+"""The header of an envelope that holds one short byte string, indexed by the string's length. Most commands
+have only a key as argument, so they are encoded and decoded without cbor2."""
 _NOTHING: Final = b"\x80"
 _BYTE: Final[tuple[bytes, ...]] = tuple(bytes((number,)) for number in range(256))
 _FLAT_MAX: Final = 1 << 62
 
 _BYTES_HEADS: Final[tuple[bytes, ...]] = tuple(dumps(bytes(size))[: -size or None] for size in range(256))
 _STR_HEADS: Final[tuple[bytes, ...]] = tuple(dumps("x" * size)[: -size or None] for size in range(256))
-"""By length: the start of a short byte string or text. Most values are one, so they are encoded and decoded
-without cbor2."""
+"""The CBOR heads of short byte strings and texts, indexed by length. Most values are such strings, so they
+are encoded and decoded without cbor2."""
 _TINY_STRING_MAX: Final = 23
-"""Up to this length, the head of a string has one byte; then two."""
+"""The longest string whose CBOR head has one byte. Longer strings, up to 255 bytes, have a head of two."""
 
 _ENVELOPE_SCALARS: Final = frozenset((int, bytes, str, type(None), bool, float))
 _PLAIN: Final = frozenset((bytes, str, type(None), bool, float))
@@ -124,7 +125,8 @@ _EXACT: Final[tuple[tuple[Any, Any], ...]] = (
     (bytes, bytes.__bytes__),
     (float, float.__float__),
 )
-"""How to get the content of a subclass's instance. ``str()`` would give the name of an enum's member."""
+"""The methods that convert a subclass's instance to its built-in type. ``str()`` would give the name of an
+enum's member."""
 _CONTAINERS: Final[Any] = (list, dict)
 """Its type is Any, so that compiled code calls the methods of subclasses."""
 TYPE_ADVICE: Final = ", or open the handle with type="
@@ -143,7 +145,7 @@ _SEVERAL_KEYS: Final = re.compile(b"[\xa2-\xbb]")
 """The first byte of a dict with several keys. It may also occur elsewhere in a value."""
 _FIRST_CONTAINER: Final = _LIST_TYPE << 5
 _BEHIND_CONTAINERS: Final = (_DICT_TYPE + 1) << 5
-"""The first bytes of lists and dicts are in this range."""
+"""The first byte of a list or dict is at least ``_FIRST_CONTAINER`` and below this value."""
 _SUM_MASK: Final = 0xFFFF
 """The part of an Adler-32 checksum that is the sum of all bytes, independent of their order."""
 
@@ -162,8 +164,8 @@ def pack(items: list[Any]) -> bytes:
 
 
 def _pack_flat(items: list[Any]) -> bytes:
-    """Encodes a few numbers, bools and short byte strings, as most arguments are. Returns nothing for other
-    items. A call of cbor2 alone takes longer."""
+    """Encodes a short list of integers, bools and short byte strings, which covers most arguments. Returns
+    ``b""`` for any other list. This is faster than even the overhead of calling cbor2."""
     if len(items) > _TINY_STRING_MAX:
         return b""
     pieces = [_BYTE[0x80 + len(items)]]
@@ -194,7 +196,8 @@ def _number_head(first: int, number: int) -> bytes:
 
 
 def _unpack_flat(data: bytes) -> list[Any] | None:
-    """The inverse of :func:`_pack_flat`; None for all else, which cbor2 then decodes or refuses."""
+    """Decodes the output of :func:`_pack_flat`. Returns None for other data, which cbor2 then decodes or
+    refuses."""
     size = len(data)
     if not size or not 0x80 <= data[0] <= 0x80 + _TINY_STRING_MAX:
         return None
@@ -322,7 +325,8 @@ def encode_value(value: Value) -> bytes:
 
 
 def encode_given(value: Value) -> bytes:
-    """Like :func:`encode_value`, for a value that a program gives to a handle: see :func:`as_builtins`.
+    """Encodes a value that a program passes to a handle. Unlike :func:`encode_value`, it accepts subclasses
+    of the built-in types; see :func:`as_builtins`.
 
     State machines must not use it: replicas of older releases refuse subclasses, and all must agree."""
     try:
@@ -333,8 +337,8 @@ def encode_given(value: Value) -> bytes:
 
 
 def as_builtins(value: Value, path: tuple[object, ...] = (), advice: str = "") -> Value:
-    """Returns a copy in which subclasses of str, bytes, int, float, list and dict are those types themselves.
-    Raises TypeError, which ends with ``advice``, for a type that cannot be stored."""
+    """Returns a copy in which subclasses of str, bytes, int, float, list and dict are converted to those
+    types. Raises TypeError, which ends with ``advice``, for a type that cannot be stored."""
     value = as_builtin(value)
     if type(value) in _PLAIN or type(value) in (int, datetime, _DATETIME[0]):
         return value
@@ -357,12 +361,13 @@ def as_builtins(value: Value, path: tuple[object, ...] = (), advice: str = "") -
 
 
 def plain_datetime(value: Any) -> Any:
-    """The real ``datetime`` for an instance of a subclass, as test tools and pendulum have them."""
+    """Converts an instance of a ``datetime`` subclass, such as freezegun's or pendulum's, to a plain one."""
     return _DATETIME[0].combine(value.date(), value.timetz())
 
 
 def check_shows_all(value: Any, path: tuple[object, ...]) -> None:
-    """Raises TypeError for a subclass of dict that has more than its ``items()``, as a web form does."""
+    """Raises TypeError for a dict subclass whose ``items()`` hides some values, such as a web form with
+    several values for a key."""
     if type(value) is not dict and isinstance(value, _CONTAINERS[1]):
         inner = _CONTAINERS[1].items(value)
         shown = _CONTAINERS[1](value.items())
@@ -374,8 +379,8 @@ def check_shows_all(value: Any, path: tuple[object, ...]) -> None:
 
 
 def as_builtin(value: object) -> Any:
-    """Returns the str, bytes, int or float that an instance of a subclass is, such as a member of a StrEnum.
-    Returns all else as it is, also a bool."""
+    """Converts an instance of a subclass of str, bytes, int or float, such as a StrEnum member, to that type.
+    Returns any other value unchanged, including a bool."""
     if type(value) not in _PLAIN:
         for kind, exact in _EXACT:
             if isinstance(value, kind):
@@ -399,7 +404,8 @@ def _dump_in_order(value: Value) -> bytes:
 
 
 def _write_datetime(encoder: Any, moment: Any) -> None:
-    """cbor2 knows only the class that ``datetime`` named at its first use, perhaps that of freezegun."""
+    """Encodes a datetime that cbor2 does not recognize. cbor2 remembers the class that ``datetime`` named at
+    its first use, which may be freezegun's."""
     encoder.encode_length(_TAG_TYPE, 0)
     encoder.encode(moment.isoformat().replace("+00:00", "Z"))
 
@@ -461,7 +467,7 @@ def decode_foreign(data: bytes) -> Value:
 
 
 def _for_other_languages(text: str) -> str:
-    """Says what cbor2's message means for a program that never sees its CBOR."""
+    """Rewords cbor2's error message for a program in another language, which never sees the CBOR it sends."""
     if "nesting depth" in text:
         return f"the value is nested deeper than {VALUE_DEPTH_MAX} levels"
     found = re.search(r"tag (\d+)", text)
@@ -512,10 +518,10 @@ def equals(data: bytes, other: bytes) -> bool:
 
 def canonical(data: bytes) -> bytes:
     """Returns the same bytes for all encoded values that are equal apart from the order of dicts' keys. Bytes
-    that are no CBOR stay as they are.
+    that are not valid CBOR are returned unchanged.
 
-    Machines store digests of the result. So it must not depend on the versions of Python and cbor2, which may
-    differ between replicas: this compares and moves bytes, and decodes no value."""
+    State machines store digests of the result. So it must not depend on the versions of Python and cbor2,
+    which may differ between replicas: this compares and moves bytes, and decodes no value."""
     if not may_have_order(data) or _SEVERAL_KEYS.search(data) is None:
         return data
     try:
@@ -566,7 +572,7 @@ def _sorted(data: bytes) -> bytes:
 
 def _check_value(value: Value, path: tuple[object, ...]) -> int:
     """Returns the number of keys of the largest dict in ``value``. Raises TypeError or TooLarge if the value
-    cannot be stored. ``path`` leads to it from the outermost value."""
+    cannot be stored. ``path`` is its location within the outermost value."""
     kind = type(value)
     keys = 0
     if kind in _PLAIN:
@@ -660,7 +666,8 @@ def encode_key(key: object) -> bytes:
 
 
 def encode_exact_key(key: Key | Unreadable) -> bytes:
-    """Like :func:`encode_key`, for state machines. It refuses subclasses, as older replicas do."""
+    """Encodes a key for a state machine. Unlike :func:`encode_key`, it refuses subclasses, as older replicas
+    do."""
     if type(key) not in _KEYS and not isinstance(key, Unreadable):
         raise TypeError(_no_key(key))
     return encode_key(key)

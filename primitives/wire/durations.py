@@ -8,8 +8,11 @@ from quorate.primitives.wire.limits import TTL_MS_MAX
 
 
 def to_ttl_ms(ttl: float | None, what: str = "ttl") -> int:
-    """A time to live in milliseconds, rounded up; 0 for None. Raises TypeError or ValueError, which name it
-    as ``what``, unless it is a number of seconds above 0 and at most ``TTL_MS_MAX``."""
+    """Converts a time to live from seconds to milliseconds, rounding up. Returns 0 for None.
+
+    Raises TypeError or ValueError unless ``ttl`` is a number above 0 and the result is at most
+    ``TTL_MS_MAX``. The message calls the argument ``what``.
+    """
     if ttl is None:
         return 0
     if type(ttl) is not int and type(ttl) is not float:
@@ -20,8 +23,11 @@ def to_ttl_ms(ttl: float | None, what: str = "ttl") -> int:
 
 
 def to_ms(seconds: float, what: str) -> int:
-    """A duration in milliseconds, rounded up. Raises TypeError or ValueError, which name it as ``what``,
-    unless it is a number of seconds from 0 to ``TTL_MS_MAX``."""
+    """Converts a duration from seconds to milliseconds, rounding up.
+
+    Raises TypeError or ValueError unless ``seconds`` is a number and the result is 0 to ``TTL_MS_MAX``. The
+    message calls the argument ``what``.
+    """
     if type(seconds) is not int and type(seconds) is not float:
         raise TypeError(f"{what} is a number of seconds, not {type(seconds).__name__}")
     if not 0 <= seconds <= TTL_MS_MAX // 1000:

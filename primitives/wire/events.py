@@ -13,8 +13,8 @@ class EventKind:
     REMOVED: Final = 2
     """A key was removed by a command."""
     EXPIRED: Final = 3
-    """A key's time to live ended, or the session that it was bound to."""
+    """A key expired: its time to live ran out, or the session that it was bound to ended."""
     CLEARED: Final = 4
-    """All keys were removed at once; the event names none."""
+    """All keys were removed at once. The event has no key."""
     DELETED: Final = 5
     """The primitive itself was deleted. This is its last event."""

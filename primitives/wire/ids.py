@@ -29,7 +29,7 @@ class PrimitiveId(NamedTuple):
     revision: Revision
 
     def to_bytes(self) -> bytes:
-        """Encodes it in ten bytes that sort by slot, then by age."""
+        """Encodes the id in ten bytes that sort by slot, then by the revision of creation."""
         return _PRIMITIVE.pack(self.slot, self.revision)
 
     @classmethod
@@ -44,5 +44,5 @@ CATALOG_ID: Final = PrimitiveId(SlotId(0), Revision(0))
 
 
 RESERVE_MARK: Final = b"rsrv"
-"""Ends the id of a session that may use the reserve of a quota. Every command has that id, so the mark
-reaches each leader, through nodes of any release."""
+"""The suffix of the id of a session that may use a quota's reserve. Every command carries the session id, so
+the mark reaches each leader, even through nodes of older releases."""

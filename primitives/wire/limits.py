@@ -7,11 +7,12 @@ from typing import Final
 NAME_BYTES_MAX: Final = 512
 KEY_BYTES_MAX: Final = 1024
 ENCODED_KEY_BYTES_MAX: Final = KEY_BYTES_MAX + 1
-"""A key and the byte for its type."""
+"""The size of a key including its type byte."""
 VALUE_BYTES_MAX: Final = 1 << 20
-"""The values of one command together."""
+"""The total size of the values in one command."""
 REQUEST_BYTES_MAX: Final = 3 << 19
-"""The same for etcd's key spaces, whose commands have their keys there, too."""
+"""The size of the body of a transaction or of a command for an etcd key space. Such a body holds keys as well
+as values."""
 VALUE_DEPTH_MAX: Final = 16
 INT_MIN: Final = -(1 << 63)
 INT_MAX: Final = (1 << 63) - 1
@@ -22,33 +23,34 @@ ENVELOPE_BYTES_MAX: Final = 64 * 1024
 """The CBOR that a server decodes in one frame."""
 CLIENT_FRAME_BYTES_MAX: Final = REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
 BODY_BYTES_MAX: Final = CLIENT_FRAME_BYTES_MAX - 2 * ARGUMENT_BYTES_MAX
-"""A request's body that fits into such a frame, with any arguments."""
+"""The largest request body that fits into a client's frame, whatever the size of its arguments."""
 NODE_FRAME_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
 """A node's frames may be larger: an event may carry a value and the one that it replaced."""
 SHARED_FRAME_BYTES_MAX: Final = VALUE_BYTES_MAX + ENVELOPE_BYTES_MAX
-"""Requests or answers that share a frame have at most this, since older releases accept no more."""
+"""The size of a frame that holds several requests or answers. Older releases accept no larger one."""
 PEER_FRAME_BYTES_MAX: Final = 8 << 20
 UNAUTHENTICATED_FRAME_BYTES_MAX: Final = 4 * 1024
 KEEPALIVE_LEASES_MAX: Final = 1000
-"""The leases in one keepalive."""
+"""The number of leases in one keepalive."""
 
 BATCH_COMMANDS_MAX: Final = 64
-"""The commands in one batch."""
+"""The number of commands in one batch."""
 BATCH_ANSWER_BYTES_MAX: Final = 32 * 1024
-"""When the answers of a batch exceed this, the rest of the batch is refused, so that they fit into a
-frame."""
+"""Once the answers of a batch exceed this size, its remaining commands are refused, so that the answers fit
+into a frame."""
 
 ROWS_A_COMMAND_MAX: Final = 1000
 ANSWERS_STORED_MAX: Final = 32_768
-"""The unacknowledged answers stored for one session in one slot."""
+"""The number of unacknowledged answers that a group stores for one session in one slot."""
 FORMER_ANSWERS_STORED_MAX: Final = 1024
-"""The same below level 12."""
+"""Replaces ``ANSWERS_STORED_MAX`` below feature level 12."""
 SESSIONS_A_GROUP_MAX: Final = 100_000
 LARGE_BYTES: Final = 8 * 1024
-"""A busy leader lets small commands overtake those of this size, and clients wait longer for them."""
+"""From this size on a command is large: a busy leader lets small ones overtake it, and its client waits
+longer for the answer."""
 PAGE_ROWS_MAX: Final = 1000
 PAGE_BYTES_MAX: Final = 256 * 1024
-"""A page ends at the first of these two limits."""
+"""A page ends at this size or at ``PAGE_ROWS_MAX`` rows, whichever comes first."""
 PARTITIONS_DEFAULT: Final = 16
 PARTITIONS_MAX: Final = 1024
 TTL_MS_MAX: Final = 1 << 42
@@ -56,7 +58,7 @@ TTL_MS_MAX: Final = 1 << 42
 SESSION_TIMEOUT_MS_MIN: Final = 500
 SESSION_TIMEOUT_MS_MAX: Final = 3_600_000
 ELECTION_MS: Final = 500
-"""The usual election timeout, and the shortest."""
+"""The default election timeout, which is also the minimum."""
 ELECTION_MS_MAX: Final = 10_000
 LOOK_MS: Final = 30_000
 """How often a group checks whether a lock, read-write lock or election is in use."""
@@ -66,11 +68,11 @@ LOCK_IDLE_MS: Final = 30_000
 HISTORY_EVENTS_MAX: Final = 65_536
 """The approximate number of events in a partition's history."""
 HISTORY_BYTES_MAX: Final = 16 << 20
-"""The size of those events, with their keys and values."""
+"""The total size of the events in a partition's history, including keys and values."""
 HISTORY_AGE_MS: Final = 900_000
 """How long an event stays in the history, in log time, unless the other two limits remove it earlier."""
 WATCH_CREDIT_MAX: Final = 1 << 40
-"""The most bytes of events that a client may let a node send ahead."""
+"""The largest flow-control credit, in bytes of events, that a client may give a node for a watch."""
 PUT_MANY_MAX: Final = 160
-"""Entries of one command that sets many. Each touches up to six rows, if it replaces a void entry, and all of
-them must fit into ``ROWS_A_COMMAND_MAX``."""
+"""The number of entries that one command may set. An entry touches up to six rows if it replaces a void one,
+and the total must not exceed ``ROWS_A_COMMAND_MAX``."""

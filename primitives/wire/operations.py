@@ -25,9 +25,9 @@ from quorate.primitives.wire.limits import (
 from quorate.primitives.wire.together import check_full_name
 
 SHOWN_CHARS_MAX: Final = 60
-"""The part of a wrong argument that a message shows."""
+"""The number of characters of an invalid argument that a message shows."""
 ENTRY_HEADER: Final = struct.Struct(">QQQ")
-"""In answers, before an entry's value: its revision, the created revision, and the expiry or session."""
+"""Precedes an entry's value in answers: its revision, its creation revision, and its expiry or session."""
 
 
 class Refused(Exception):
@@ -40,7 +40,7 @@ class Refused(Exception):
 
 
 def _head_bytes(number: int) -> int:
-    """The size of the shortest CBOR head with this number or length."""
+    """Returns the size of the shortest CBOR head for this number or length."""
     if number < 24:
         return 1
     if number < 1 << 8:
@@ -74,7 +74,7 @@ class Argument:
 
 
 class Number(Argument):
-    """An integer from ``least`` to ``most``, or None where ``or_none``.
+    """An integer from ``least`` to ``most``, or None if ``or_none`` is set.
 
     ``only_with``: a flag without which the number must be 0, because it would be ignored. ``not_with``: a
     flag with which it must be 0.
@@ -108,7 +108,8 @@ class Number(Argument):
 
 
 class Length(Number):
-    """The length of a value in the body, or 0 where ``or_none``: there is no value."""
+    """The length of a value in the body. With ``or_none``, 0 is permitted and means that there is no
+    value."""
 
     __slots__ = ()
 
@@ -117,8 +118,8 @@ class Length(Number):
 
 
 class Flags(Argument):
-    """A sum of flags. ``apart`` is the sum of two that exclude each other, ``later`` that of those which need
-    the operation's ``later_level``."""
+    """A sum of flags. ``apart`` is the sum of two flags that exclude each other. ``later`` is the sum of the
+    flags that need the operation's ``later_level``."""
 
     __slots__ = ("flags", "later", "sums")
 
@@ -175,7 +176,7 @@ _TEXT_KEY: Final = 3
 
 
 class Bytes(Argument):
-    """Bytes of a length from ``least`` to ``most``, or none where ``or_none``.
+    """Bytes of a length from ``least`` to ``most``, or empty if ``or_none`` is set.
 
     Keys to look up or remove are of this kind: older releases stored malformed keys, and their entries must
     be removable.
@@ -262,15 +263,16 @@ class Space:
     it."""
 
     UNSAID: Final = 0
-    """Only queries may leave it at that. A command would be refused like one that takes space."""
+    """The default, which only queries may keep. A command with it is treated like ``TAKES``."""
     FREES: Final = 1
-    """It removes something, or nothing is left of it. Permitted while there is no space."""
+    """The command removes data, or stores nothing that lasts. It is permitted when space has run out."""
     NEEDED: Final = 2
-    """Programs need it to go on. It may store a little, which does not add up when it is repeated, or ends
-    with its session. Permitted while there is no space. One that can add a row under a name of the caller's
-    choice must declare ``replaces``, and is then permitted only for a row that exists."""
+    """Programs need the command to make progress, so it is permitted when space has run out. It may store a
+    little, if repeated calls do not add up or the data end with the session. A command that can add a row
+    under a name that the caller chooses must declare ``replaces``, and is then permitted only for an existing
+    row."""
     TAKES: Final = 3
-    """It may store something new. Refused while there is no space."""
+    """The command may store new data. It is refused when space has run out."""
 
 
 class Operation:
@@ -278,13 +280,13 @@ class Operation:
 
     ``arguments`` come first. The last ``optional`` of them may be left out together. Then ``each`` follow,
     ``least`` to ``most`` times. ``space``: what the command does to free space, see :class:`Space`.
-    ``replaces``: the query that answers the entry whose value the body replaces, with the command's first
-    arguments. If there is one that is no smaller, a namespace that is full permits the command.
+    ``replaces``: the query that, given the command's first arguments, returns the entry whose value the body
+    replaces. A full namespace permits the command if that entry exists and is at least as large.
     ``deferred``: the reply may be deferred, so the command cannot be part of a batch. ``by_holder``: it waits
     on behalf of what its session holds already, so a quota of waiting calls permits it. ``compares``: the
-    flag with which a body of :data:`Body.COMPARED` has a value. ``level``: the cluster's level from which on
-    a command may be logged, because nodes of a release without it would apply it differently. ``later``:
-    arguments behind the others that may be left out, and need ``later_level``.
+    flag with which a body of :data:`Body.COMPARED` has a value. ``level``: the lowest feature level at which
+    the command may be logged, because nodes of older releases would apply it differently. ``later``: optional
+    trailing arguments, which need ``later_level``.
 
     ``doc`` says what it does and what its body holds, and ``answer`` what it answers. Both are Markdown for
     ``docs/reference/operations.generated.md``.
@@ -372,28 +374,29 @@ class Operation:
         self._related: Final = tuple(related)
         keys = [at for at, argument in enumerate((*arguments, *each)) if isinstance(argument, Key)]
         self.key_at: Final = keys[0] if keys else -1
-        """The index of the first argument that is a key to store; below 0: there is none."""
+        """The index of the first argument that is a key to store, or -1 if there is none."""
         self.key_step: Final = len(each) if self.key_at >= len(arguments) else 0
-        """The distance to the next key; 0: there is no other."""
+        """The distance from one key argument to the next, or 0 if keys do not repeat."""
         lengths = [at for at, argument in enumerate((*arguments, *each)) if isinstance(argument, Length)]
         self._lengths_at: Final = lengths[0] if lengths else -1
 
     def takes_space(self, args: list[Any], body: bytes = b"") -> bool:
-        """Whether a command with these arguments and this body may store something new; without any: whether
-        one can."""
+        """Returns whether a command with these arguments and this body may store new data. With empty
+        ``args``, returns whether any command of this operation may."""
         return self.space == Space.TAKES or self.space == Space.UNSAID or self.replaces != 0
 
     def head_bytes(self, args: list[Any]) -> int:
-        """The bytes before the value in the result of the query ``replaces``."""
+        """Returns the number of bytes that precede the value in the result of the ``replaces`` query."""
         return ENTRY_HEADER.size
 
     def may_wait(self, args: list[Any]) -> bool:
-        """Whether the reply may be deferred. An argument that is false tells a command not to wait."""
+        """Returns whether the reply may be deferred. An argument that is False tells a command not to
+        wait."""
         return self.deferred and not any(argument is False for argument in args)
 
     def level_of(self, args: list[Any]) -> int:
-        """Returns the lowest level at which a command with these arguments may be logged. The arguments may
-        be invalid."""
+        """Returns the lowest feature level at which a command with these arguments may be logged. The
+        arguments may be invalid."""
         if self.later_level > self.level:
             if not self.each and len(args) > self._original_count:
                 return self.later_level
@@ -433,7 +436,7 @@ class Operation:
         return size
 
     def permits(self, args: list[Any], body: bytes) -> bool:
-        """Whether arguments and body match the description."""
+        """Returns whether arguments and body match the description."""
         try:
             self.measure(args, body)
         except Refused:
@@ -441,7 +444,7 @@ class Operation:
         return True
 
     def _measure_each(self, args: list[Any]) -> int:
-        """The part of :meth:`measure` for repeated arguments."""
+        """Checks the repeated arguments for :meth:`measure`, and returns their encoded size."""
         each, first, count = self.each, len(self.arguments), len(args)
         width = len(each)
         times, rest = divmod(count - first, width)
@@ -517,12 +520,13 @@ class Operations:
 
     ``partitioned``: it may have partitions; otherwise all of it is in one group. ``has_capacity``: its
     configuration may be a capacity, as u64 from 1. ``has_class``: its configuration is the name of a state
-    machine that the nodes have. Otherwise it has none. ``level`` is that of all its commands.
+    machine that the nodes have. Otherwise it has none. ``level``: the feature level that all its commands
+    need.
 
-    ``once``: the commands that make a token, a ticket or a version of the revision. All calls of a
+    ``once``: the commands that derive a token, a ticket or a version from the revision. All calls of a
     transaction share one revision, so it may have only one of these for a primitive. None: all commands.
 
-    ``doc``: what applies to several operations, as Markdown.
+    ``doc``: notes that apply to several operations, as Markdown.
     """
 
     __slots__ = (
@@ -558,10 +562,12 @@ class Operations:
         self.has_class: Final = has_class
         self.level: Final = level
         self.takes_space: Final = any(operation.takes_space([]) for operation in commands.values())
-        """Whether it can hold data. Otherwise it only coordinates programs, which may need a new one."""
+        """Whether the type can hold data. Other types only coordinate programs, which may need to create one
+        even when space has run out."""
 
     def is_once(self, op: int) -> bool:
-        """Whether a transaction may have no other such command for the same primitive."""
+        """Returns whether ``op`` is one of the ``once`` commands, of which a transaction may have only one
+        for each primitive."""
         return self._once is None or op in self._once
 
 

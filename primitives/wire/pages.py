@@ -5,8 +5,8 @@ of its content (4 bytes), the key and the content. A *series* answers a query fo
 order: for each key the length of its content (4 bytes, ``0xFFFFFFFF`` if there is none) and the content. Both
 may end early at a limit, but hold at least one row if there is one.
 
-Each page shows the state at one moment. A listing of several pages does not: that would keep a snapshot at
-the node for as long as a client likes.
+Each page shows the state at one moment. A listing of several pages does not: the node would have to keep a
+snapshot for as long as the client keeps reading.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ _MISSING_BYTES: Final = _LENGTH.pack(_MISSING)
 
 
 def encode_page(rows: Iterable[tuple[bytes, bytes]], rows_max: int, bytes_max: int) -> bytes:
-    """Encodes a page of up to ``rows_max`` rows and ``bytes_max`` bytes. Takes one row more than that, to
-    know whether more follow."""
+    """Encodes as many rows as fit into ``rows_max`` and ``bytes_max``, but at least one. Consumes one extra
+    row to learn whether more follow."""
     parts = [b"\x00"]
     size = 0
     for count, (key, content) in enumerate(rows):
@@ -52,7 +52,7 @@ def decode_page(data: bytes) -> tuple[list[tuple[bytes, bytes]], bool]:
 
 
 def encode_series(contents: Iterator[bytes | None], bytes_max: int) -> bytes:
-    """Encodes a series of the first ``contents``, up to ``bytes_max`` bytes."""
+    """Encodes as many values as fit into ``bytes_max``, but at least one."""
     parts: list[bytes] = []
     size = 0
     for content in contents:
@@ -64,7 +64,8 @@ def encode_series(contents: Iterator[bytes | None], bytes_max: int) -> bytes:
 
 
 def decode_series(data: bytes) -> list[bytes | None]:
-    """Returns the contents of a series. Raises ValueError or struct.error if it is malformed."""
+    """Returns the values of a series, with None for a missing key. Raises ValueError or struct.error if the
+    series is malformed."""
     contents: list[bytes | None] = []
     at = 0
     while at < len(data):

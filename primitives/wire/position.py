@@ -23,9 +23,9 @@ NUMBER_BITS: Final = 16
 WHOLE: Final = (1 << NUMBER_BITS) - 1
 """The event number that stands for all events of a revision."""
 REVISION_GAP: Final = 1 << 22
-"""How far a group's revision is ahead of the previous group's when it takes over slots. A client that does
-not know of the move yet may take a position by a later revision of the previous group, which must not skip
-events of the new one; see ``GroupSession.seen_in``."""
+"""How far a group's revision is ahead of the previous owner's when it takes over slots. A client that has not
+learned of the move may build a position from a later revision of the previous owner. The gap keeps that
+position from skipping events of the new owner; see ``GroupSession.seen_in``."""
 
 _FORMAT: Final = 1
 _HEADER: Final = struct.Struct(">B16sHQH")
@@ -34,12 +34,12 @@ _CHECK: Final = struct.Struct(">I")
 
 
 def mark_of(revision: int, number: int = WHOLE) -> int:
-    """The watermark of everything up to and including the event ``number`` of ``revision``."""
+    """Returns the watermark that includes everything up to and including event ``number`` of ``revision``."""
     return revision << NUMBER_BITS | number
 
 
 def revision_of(mark: int) -> int:
-    """The revision of a watermark, which may include only some of its events."""
+    """Returns the revision of a watermark. The watermark may include only some events of that revision."""
     return mark >> NUMBER_BITS
 
 
@@ -64,7 +64,7 @@ class Position:
 
     @classmethod
     def at(cls, cluster: bytes, primitive: PrimitiveId, revisions: Iterable[int]) -> Position:
-        """The position that includes everything up to these revisions, one for each partition.
+        """Returns the position that includes everything up to these revisions, one for each partition.
 
         :meta private:
         """

@@ -1,7 +1,7 @@
-"""Which cluster succeeds which, by their ids of 16 bytes.
+"""Recognizes a cluster's successor by its 16-byte id, and chooses the numbers that a successor starts from.
 
-A cluster that was restored from a backup, or made of one survivor, gets a new id, since it may lack what the
-previous cluster has acknowledged.
+A cluster that was restored from a backup, or recovered from one surviving node, gets a new id, since it may
+lack writes that the previous cluster acknowledged.
 """
 
 from __future__ import annotations
@@ -9,13 +9,14 @@ from __future__ import annotations
 from typing import Final
 
 FAMILY_BYTES: Final = 8
-"""These bytes stay. The others count up, modulo 2**64."""
+"""A successor keeps this many leading bytes of the id. The remaining bytes count up, modulo 2**64."""
 SKIPPED_WITHOUT_CLOCK: Final = 1 << 40
-"""Numbers skip at least so many if the clock is behind the stored ones. It may be wrong by years."""
+"""The minimum jump of a number if the clock is behind the stored numbers. Such a clock may be wrong by
+years."""
 
 
 def is_successor(cluster_id: bytes, previous: bytes) -> bool:
-    """Whether a cluster succeeds another one, perhaps with others in between."""
+    """Returns whether ``cluster_id`` is a direct or indirect successor of ``previous``."""
     if cluster_id[:FAMILY_BYTES] != previous[:FAMILY_BYTES]:
         return False
     step = int.from_bytes(cluster_id[FAMILY_BYTES:], "big") - int.from_bytes(previous[FAMILY_BYTES:], "big")
@@ -23,9 +24,12 @@ def is_successor(cluster_id: bytes, previous: bytes) -> bool:
 
 
 def after_loss(last: int, of_clock: int, skipped: int = SKIPPED_WITHOUT_CLOCK) -> int:
-    """The number with which a successor goes on, if ``last`` is the highest one left. This is the one rule
-    for revisions, fencing tokens, generated ids and queue positions, after a restore and after a recovery.
+    """Returns the number from which a successor continues, given the highest surviving number ``last``.
+    Revisions, fencing tokens, generated ids and queue positions all follow this rule, after a restore and
+    after a recovery.
 
-    That is the clock's: any more would run ahead of it, and the next successor could repeat them. If the
-    clock is behind, it skips at least ``skipped``, and a number that still differs from time to time."""
+    Normally the result is ``of_clock``, the number derived from the clock. A higher one would run ahead of
+    the clock, and the next successor could repeat it. If the clock is behind ``last``, the result is at least
+    ``skipped`` above ``last``, plus an offset that still varies with the clock.
+    """
     return of_clock if of_clock > last else last + skipped + (of_clock - last) % skipped

@@ -1,7 +1,7 @@
 """Co-located names: the primitives of one key share a slot, so a transaction can change them all.
 
 The cluster knows such a primitive by its *full name*: the key, ``SEPARATOR`` and its own name. No other name
-has a control character, so no name from before level 7 is taken for one.
+has a control character, so no name from before feature level 7 is mistaken for a full name.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from quorate.primitives.wire.limits import NAME_BYTES_MAX
 SEPARATOR: Final = "\x1f"
 """ASCII's unit separator."""
 KEY: Final = "key of names that lie together"
-"""The key's name in messages."""
+"""The term for the key in error messages."""
 
 
 def full_name(key: str | None, name: str) -> str:
-    """Returns the name by which the cluster knows ``name`` among those of ``key``; without a key, ``name``.
-    Raises like ``codec.check_name``."""
+    """Joins ``key`` and ``name`` into a full name, or checks and returns ``name`` if ``key`` is None. Raises
+    like ``codec.check_name``."""
     if key is None:
         return check_full_name(name)
     joined = f"{check_name(key, KEY)}{SEPARATOR}{check_name(name)}"
@@ -37,13 +37,13 @@ def split_name(name: str) -> tuple[str | None, str]:
 
 
 def check_full_name(name: str) -> str:
-    """Like ``codec.check_name``, for the name of a primitive, which may have a key."""
+    """Checks and normalizes a primitive's name like ``codec.check_name``, but also accepts a full name."""
     if not isinstance(name, str) or SEPARATOR not in name:
         return check_name(name)
     return full_name(*split_name(name))
 
 
 def shown_name(name: str) -> str:
-    """A full name in a message."""
+    """Formats a full name for a message."""
     key, own = split_name(name)
     return repr(own) if key is None else f"{own!r} of {key!r}"

@@ -3,8 +3,8 @@
 The command's body has a *part* for each call: a header, the encoded arguments and the body. Its answer is
 ``APPLIED`` and an outcome for each call, or CONDITION with the failure of one.
 
-A part names its primitive by a revision, since the transaction's slot is the rest of the id. A partition lies
-in another slot than its primitive's name, so its parts and their outcomes also have a :class:`Partition`.
+A part names its primitive by a revision, since the transaction's slot is the rest of the id. A partition is
+not in the slot of its primitive's name, so its parts and their outcomes also have a :class:`Partition`.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from quorate.primitives.wire.operations import Operation, Operations
 from quorate.primitives.wire.records import BadRecord, Command
 
 CALLS_MAX: Final = 64
-"""The calls of one transaction."""
+"""The maximum number of calls in one transaction."""
 APPLIED: Final = b"\xff"
 """Begins the answer of a transaction that took effect. No other answer of a catalog begins with it."""
 FAILURE: Final = struct.Struct(">BB")
-"""Begins the answer of one that did not: the index of the call that failed, and its code. Its result follows.
-"""
+"""Begins the answer of a transaction that failed: the index of the failed call, and its code. That call's
+result follows."""
 RUNS_A_CLASS: Final = (
     "it runs a class of yours: if that gave different results on two nodes, the other primitives would "
     "differ, too, and the cluster could not just stop the machine"
@@ -80,14 +80,14 @@ class Outcome(NamedTuple):
 
 
 def target_of(slot: int, created: int, partition: Partition | None) -> tuple[int, PrimitiveId, int]:
-    """The slot, primitive and partition of a call, in a transaction of ``slot``."""
+    """Returns the slot, primitive and partition that a call addresses in a transaction of ``slot``."""
     if partition is None:
         return slot, tuple.__new__(PrimitiveId, (slot, created)), 0
     return slot, tuple.__new__(PrimitiveId, (partition.home, created)), partition.number
 
 
 def primitive_of(transaction: Command, part: Part) -> PrimitiveId:
-    """The primitive of a call."""
+    """Returns the id of the primitive that a call addresses."""
     return target_of(transaction.slot, part.created, part.partition)[1]
 
 
@@ -113,8 +113,8 @@ def encode_parts(parts: Sequence[Part]) -> bytes:
 
 
 def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
-    """Decodes the body of a transaction. Unless it ``may_mix``, a partition must be that of all calls. Raises
-    BadRecord."""
+    """Decodes the body of a transaction. Unless ``may_mix`` is set, a call for a partition requires all calls
+    to be for that partition. Raises BadRecord."""
     parts: list[Part] = []
     at = arguments = 0
     while at < len(body):
@@ -150,7 +150,7 @@ def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
 
 
 def encode_outcome(part: Part, code: int, result: bytes) -> bytes:
-    """Encodes what a call has answered."""
+    """Encodes the answer of one call."""
     granted_by, partition = part.created if part.kind == PartKind.GRANT else 0, part.partition
     if partition is None:
         return _OUTCOME.pack(granted_by, code, len(result)) + result
@@ -175,7 +175,7 @@ def decode_outcomes(answer: bytes) -> list[Outcome]:
 
 
 def as_command(transaction: Command, part: Part) -> Command:
-    """The command that a call of a transaction would be if it came alone."""
+    """Converts a call of a transaction to the equivalent standalone command."""
     slot, primitive, partition = target_of(transaction.slot, part.created, part.partition)
     return tuple.__new__(
         Command,
@@ -198,24 +198,24 @@ def as_command(transaction: Command, part: Part) -> Command:
 
 
 def operation_of(described: Operations, part: Part) -> Operation | None:
-    """The description of a call, if its type has one."""
+    """Returns the description of a call's operation, or None if its type has no such operation."""
     return (described.queries if part.kind == PartKind.QUERY else described.commands).get(part.op)
 
 
 def is_beside(part: Part, other: Part) -> bool:
-    """Whether two calls are for the same partition. Primitives of different slots may have equal
-    revisions."""
+    """Returns whether two calls are for the same partition of the same primitive. The revision alone does not
+    tell, since primitives of different slots may have equal revisions."""
     return part.created == other.created and part.partition == other.partition
 
 
 def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
-    """Whether one of the other calls may change the primitive of this one."""
+    """Returns whether one of ``others`` may change the partition that ``part`` addresses."""
     return any(is_beside(part, other) and other.kind != PartKind.QUERY for other in others)
 
 
 def obstacle(described: Operations, part: Part, earlier: Sequence[Part]) -> str:
-    """Why a call cannot follow ``earlier`` ones in a transaction; empty if it can. ``described`` is its
-    type."""
+    """Returns the reason why a call cannot follow the ``earlier`` ones in a transaction, or ``""`` if it can.
+    ``described`` has the operations of the call's type."""
     if described.has_class:
         return RUNS_A_CLASS
     if part.kind == PartKind.QUERY:

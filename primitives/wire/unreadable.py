@@ -1,6 +1,6 @@
-"""Stands for stored bytes that cannot be decoded.
+"""A placeholder for stored bytes that cannot be decoded.
 
-Nodes do not look into values, so a client in another language may store bytes that are not a valid value. One
+Nodes do not validate values, so a client in another language may store bytes that are not a valid value. One
 such entry must not keep clients from reading the others.
 """
 
@@ -35,14 +35,14 @@ class Unreadable(QuorateError):
         return f"{what} cannot be read: {reason}" + (f"; {advice}" if advice else "")
 
     def __eq__(self, other: object) -> bool:
-        """Equal if the bytes are, so that it can be a dict's key."""
+        """Compares the stored bytes, so that an Unreadable can be a dict's key."""
         return isinstance(other, Unreadable) and self.data == other.data
 
     def __hash__(self) -> int:
         return hash(self.data)
 
     def named(self, what: str, advice: str) -> Unreadable:
-        """The same bytes with a message that says where they are and what to do.
+        """Returns a copy whose message says where the bytes are stored and what to do.
 
         :meta private:
         """
