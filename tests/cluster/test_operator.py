@@ -42,7 +42,7 @@ PLANTED = {
                 "return _NEEDS_LEVEL if is_further",
                 "return None if is_further",
             ),
-            ("shards/engine/balancing/planner.py", "if use.host in staying:", "if False:"),
+            ("shards/engine/balancing/nodes.py", "if use.host in staying:", "if False:"),
             ("shards/engine/balancing/rules.py", "if len(hosts) < len(uses):", "if False:"),
         ],
     ),

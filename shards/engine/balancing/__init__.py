@@ -3,9 +3,10 @@
 - ``planner.py``: a pure function that computes the next steps from the cluster's state and observations
 - ``rules.py``: the rules for a group's voters, by which ``status`` judges what the planner has not repaired
 - ``majorities.py``: which groups lack a majority, for the steps that give a node up
-- ``nodes.py``: each node's replicas and load, and which node should get the next replica
+- ``nodes.py``: each node's replicas and load, and which node should get or lose a replica
 - ``disks.py``: which nodes have no room for a group
 - ``leaderships.py``, ``slots.py``: the planner's parts for preferred leaders and for slots
+- ``system_group.py``: the planner's part for the voters and learners of group 0
 - ``steps.py``: the planner's input and output types
 - ``balancer.py``: runs the planner and logs its steps
 """

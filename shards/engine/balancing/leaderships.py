@@ -15,10 +15,10 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.balancing.nodes import NodeUse
+from quorate.shards.engine.balancing.steps import Placed
 from quorate.shards.replica.system.drains import drained_nodes
-from quorate.shards.replica.system.state import ClusterState, NodeState, PlacedReplica, Setting
+from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
-Placed = tuple[PlacedReplica, ...]
 Change = tuple[GroupId, Placed, str]
 LOAD_MIN: Final = 200
 """Nodes whose loads differ by fewer commands a second are left as they are."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.shards.engine.balancing.steps import voters_sum
-from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, ClusterState, ReplicaRole
+from quorate.shards.engine.balancing.steps import Observations, voters_sum
+from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, ClusterState, NodeState, ReplicaRole
 
 
 def without_majority(
@@ -31,6 +31,20 @@ def without_majority(
         ):
             groups.append(int(group))
     return groups
+
+
+def groups_needing(
+    state: ClusterState, seen: Observations, nodes: set[NodeId], *, counts_lost: bool = True
+) -> list[int]:
+    """Returns the groups that have a voter on one of ``nodes``, and no connected majority. Such a group
+    cannot copy its data to a new node, so ``nodes`` must not be replaced. ``counts_lost`` says whether a node
+    that the cluster has given up as lost, but that is connected again, counts toward a majority."""
+    connected = {
+        node
+        for node, member in state.members.items()
+        if node not in seen.away_s and (counts_lost or member.state != NodeState.LOST)
+    }
+    return without_majority(state, nodes, connected, seen.voters or {})
 
 
 def no_majority_text(groups: Sequence[int]) -> str:

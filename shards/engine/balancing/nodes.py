@@ -1,5 +1,5 @@
-"""Tracks each node's replicas, leaderships and load during planning, and chooses the node for a new
-replica."""
+"""Tracks each node's replicas, leaderships and load during planning, and chooses the node that gets or
+loses a replica."""
 
 from __future__ import annotations
 
@@ -10,7 +10,14 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.balancing.steps import Limits, Observations
 from quorate.shards.engine.balancing.survival import Location, Survival, survival
 from quorate.shards.replica.system.hosts import ZONE, host_of_node
-from quorate.shards.replica.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole, Setting
+from quorate.shards.replica.system.state import (
+    REPLICAS_DEFAULT,
+    ClusterState,
+    NodeState,
+    PlacedReplica,
+    ReplicaRole,
+    Setting,
+)
 
 
 class NodeUse:
@@ -73,6 +80,12 @@ def absent_nodes(state: ClusterState) -> set[NodeId]:
     return set(state.settings.get(Setting.ABSENT, ()))
 
 
+def replicas_wanted(state: ClusterState) -> int:
+    """The number of replicas of each group, if there are enough nodes."""
+    wanted: int = state.settings.get(Setting.REPLICAS, REPLICAS_DEFAULT)
+    return wanted
+
+
 def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
     """Returns, for each node of the cluster, the object in which the planner counts its replicas, leaderships
     and load. All counts are still zero."""
@@ -123,6 +136,40 @@ def barred(
         if replica.node != without and replica.role != ReplicaRole.LEAVING:
             nodes += uses[replica.node].neighbours
     return nodes
+
+
+def sharing_a_host(placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse]) -> list[PlacedReplica]:
+    """Returns the voters to remove from the placement ``placed`` so that no host has more than one. Only
+    voters on active nodes count. An older release may have put several on one host."""
+    shared = [
+        replica for replica in placed if uses[replica.node].neighbours and replica.role == ReplicaRole.VOTER
+    ]
+    staying: set[str] = set()
+    surplus: list[PlacedReplica] = []
+    for replica in sorted(shared, key=lambda replica: not uses[replica.node].is_up):
+        use = uses[replica.node]
+        if use.state == NodeState.ACTIVE:
+            if use.host in staying:
+                surplus.append(replica)
+            staying.add(use.host)
+    return surplus
+
+
+def surplus_voter(
+    voters: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], *added: NodeUse
+) -> PlacedReplica:
+    """Returns the voter whose removal leaves the best fault tolerance, assuming further voters on the
+    ``added`` nodes. Ties go, in this order, to a voter that must leave anyway, is in the zone with the
+    most voters, is not the preferred leader, or is on the fullest node."""
+    zones = [uses[replica.node].zone for replica in voters] + [use.zone for use in added]
+    merits: list[tuple[Survival, bool, int, bool, int]] = []
+    for replica in voters:
+        use = uses[replica.node]
+        rest = survival_of([other for other in voters if other != replica], uses, *added)
+        merits.append(
+            (rest, not use.takes_replicas, zones.count(use.zone), replica != voters[0], use.replicas)
+        )
+    return voters[merits.index(max(merits))]
 
 
 class Candidates:

@@ -23,23 +23,25 @@ from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.balancing.absences import plan_absences
 from quorate.shards.engine.balancing.disks import Disks, Lack, tight_nodes
 from quorate.shards.engine.balancing.leaderships import even_out_leaderships
-from quorate.shards.engine.balancing.majorities import without_majority
+from quorate.shards.engine.balancing.majorities import groups_needing
 from quorate.shards.engine.balancing.nodes import (
     Candidates,
     NodeUse,
     barred,
+    replicas_wanted,
+    sharing_a_host,
+    surplus_voter,
     survival_of,
     uses_of,
     zone_by_host,
 )
 from quorate.shards.engine.balancing.slots import SlotPlanner
-from quorate.shards.engine.balancing.steps import SPARE_AFTER_S, Limits, Observations, Step, voters_sum
+from quorate.shards.engine.balancing.steps import SPARE_AFTER_S, Limits, Observations, Placed, Step
 from quorate.shards.engine.balancing.survival import Survival, best_survival
+from quorate.shards.engine.balancing.system_group import plan_system_group
 from quorate.shards.replica.system.hosts import host_of_node, members_by_host
 from quorate.shards.replica.system.records import forget_record, member_record, place_record
 from quorate.shards.replica.system.state import (
-    REPLICAS_DEFAULT,
-    SYSTEM_VOTERS_MAX,
     ClusterState,
     Member,
     NodeState,
@@ -54,7 +56,6 @@ _VOTERS_BEFORE_PAIR_MIN: Final = 3
 """A group gets two new replicas at once only if it already has at least this many voters."""
 _NEW: Final = ReplicaId(0)
 """The placeholder id of a planned replica. Group 0 assigns the real id when it applies the placement."""
-Placed = tuple[PlacedReplica, ...]
 
 
 def plan(state: ClusterState, seen: Observations, limits: Limits) -> list[Step]:
@@ -117,7 +118,7 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
         host_members = hosts[name] if spares and host_of_node(name) == name else []
         if host_members and member.state == NodeState.ACTIVE:
             is_due = all(seen.away_s.get(process.node, 0) >= after_s for process in host_members)
-            if is_due and not _groups_needing(state, seen, {process.node for process in host_members}):
+            if is_due and not groups_needing(state, seen, {process.node for process in host_members}):
                 reason = f"{name} has been away for {after_s:g} s, and a spare can take over"
                 # The first node comes last, since a leader may log only some of the steps.
                 for process in reversed(host_members):
@@ -133,20 +134,6 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
         elif member.state in (NodeState.LEAVING, NodeState.LOST) and member.node not in used:
             steps.append(Step(forget_record(member.node), f"{name} has no replicas any more"))
     return steps
-
-
-def _groups_needing(
-    state: ClusterState, seen: Observations, nodes: set[NodeId], *, counts_lost: bool = True
-) -> list[int]:
-    """Returns the groups that have a voter on one of ``nodes``, and no connected majority. Such a group
-    cannot copy its data to a new node, so ``nodes`` must not be replaced. ``counts_lost`` says whether a node
-    that the cluster has given up as lost, but that is connected again, counts toward a majority."""
-    connected = {
-        node
-        for node, member in state.members.items()
-        if node not in seen.away_s and (counts_lost or member.state != NodeState.LOST)
-    }
-    return without_majority(state, nodes, connected, seen.voters or {})
 
 
 def _take_spare(state: ClusterState, seen: Observations, spares: list[Member], lost: Member) -> Member:
@@ -175,12 +162,6 @@ def place_new_group(state: ClusterState, seen: Observations, count: int) -> list
     """Chooses the nodes for the replicas of ``count`` new groups. Returns a list of nodes for each group,
     with the preferred leader first. These lists are empty if no node is up."""
     return _Planner(state, seen, Limits(incoming=1 << 30)).place_new(count)
-
-
-def replicas_wanted(state: ClusterState) -> int:
-    """The number of replicas of each group, if there are enough nodes."""
-    wanted: int = state.settings.get(Setting.REPLICAS, REPLICAS_DEFAULT)
-    return wanted
 
 
 def spare_after_s(state: ClusterState) -> float:
@@ -277,7 +258,7 @@ class _Planner:
                     self._stuck.append((group, newest))
                 else:
                     self._count_second_newest(group, placed, newest)
-            elif good != wanted or good != len(placed) or self._sharing_a_host(placed):
+            elif good != wanted or good != len(placed) or sharing_a_host(placed, self._nodes):
                 self._repairs.append(group)
             else:
                 self._settled.append(group)
@@ -293,28 +274,6 @@ class _Planner:
                 self._nodes[second.node].incoming += 1
             if self._is_stuck(group, second.node):
                 self._stuck.append((group, second))
-
-    def _sharing_a_host(self, placed: Sequence[PlacedReplica]) -> list[PlacedReplica]:
-        """Returns the voters to remove from the placement ``placed`` so that no host has more than one. Only
-        voters on active nodes count. An older release may have put several on one host."""
-        uses = self._nodes
-        shared = [
-            replica
-            for replica in placed
-            if uses[replica.node].neighbours and replica.role == ReplicaRole.VOTER
-        ]
-        staying: set[str] = set()
-        surplus: list[PlacedReplica] = []
-        for replica in sorted(shared, key=self._is_down):
-            use = uses[replica.node]
-            if use.state == NodeState.ACTIVE:
-                if use.host in staying:
-                    surplus.append(replica)
-                staying.add(use.host)
-        return surplus
-
-    def _is_down(self, replica: PlacedReplica) -> bool:
-        return not self._nodes[replica.node].is_up
 
     def _is_stuck(self, group: GroupId, node: NodeId) -> bool:
         """Whether to give up a group's new replica on this node, because the node has been down too long, has
@@ -342,7 +301,9 @@ class _Planner:
 
     def steps(self) -> list[Step]:
         """Returns all changes of replicas and preferred leaders that can start now, the most urgent first."""
-        self._plan_system()
+        system = plan_system_group(self._state, self._seen, self._nodes, self._lost)
+        if system is not None:
+            self._change(SYSTEM_GROUP, system[0], system[1])
         for group, newest in self._stuck:
             placed = self._state.placements[group]
             if self._is_full:
@@ -399,149 +360,6 @@ class _Planner:
         self._steps.append(Step(place_record(group, before, placed), reason, group, placed))
         return True
 
-    # --- Group 0 ------------------------------------------------------------------------------------
-
-    def _plan_system(self) -> None:
-        """Plans group 0's membership: up to five voters on active nodes, spread over zones. All other nodes
-        are learners."""
-        placed = self._state.placements[SYSTEM_GROUP]
-        seen = self._seen.voters
-        if seen is not None and seen.get(SYSTEM_GROUP) != voters_sum(placed):
-            return
-        voters: list[PlacedReplica] = []
-        learners: list[PlacedReplica] = []
-        gone: list[PlacedReplica] = []
-        absent: list[PlacedReplica] = []
-        doubled = self._sharing_a_host(placed)
-        for replica in placed:
-            if replica.role == ReplicaRole.LEAVING:
-                return
-            use = self._nodes[replica.node]
-            if use.state == NodeState.LOST:
-                if replica.role == ReplicaRole.VOTER or not self._must_return(replica.node):
-                    gone.append(replica)
-            elif use.state == NodeState.LEAVING and not use.replicas and not use.leaving:
-                gone.append(replica)
-            elif replica.role == ReplicaRole.VOTER and use.is_absent:
-                absent.append(replica)
-            elif replica.role == ReplicaRole.VOTER:
-                if replica not in doubled:
-                    voters.append(replica)
-            elif use.state == NodeState.ACTIVE and use.is_up:
-                learners.append(replica)
-        gone += absent
-        voting = {
-            self._nodes[replica.node].host
-            for replica in placed
-            if replica.role == ReplicaRole.VOTER and replica not in gone[:1]
-        }
-        learners = [replica for replica in learners if self._nodes[replica.node].host not in voting]
-        # A lost voter counts until another node votes instead of it.
-        wanted = system_voters_wanted(self._state, self._nodes, self._lost)
-        zones: dict[str, int] = {}
-        for replica in voters:
-            zone = self._nodes[replica.node].zone
-            zones[zone] = zones.get(zone, 0) + 1
-        promoted = self._learner_to_promote(learners, zones)
-        roles: dict[ReplicaId, int] = {}
-        reason = ""
-        if promoted is not None and len(voters) < wanted:
-            roles[promoted.replica] = ReplicaRole.VOTER
-            reason = f"{self._nodes[promoted.node].name} votes in group 0"
-        elif promoted is not None:
-            crowded = self._voter_to_demote(voters, zones, self._nodes[promoted.node].zone)
-            if crowded is not None and not gone:
-                roles = {promoted.replica: ReplicaRole.VOTER, crowded.replica: ReplicaRole.LEARNER}
-                names = self._nodes[promoted.node].name, self._nodes[crowded.node].name
-                reason = f"{names[0]} votes in group 0 instead of {names[1]}, to spread voters over zones"
-        for replica in gone[:1]:
-            is_lost = self._nodes[replica.node].state == NodeState.LOST
-            is_needed = replica.role == ReplicaRole.VOTER and not roles and len(voters) < wanted
-            if is_needed and (is_lost or replica in absent):
-                continue
-            stays = replica in absent or (is_lost and self._must_return(replica.node))
-            roles[replica.replica] = ReplicaRole.LEARNER if stays else ReplicaRole.LEAVING
-            reason = f"{reason}; " if reason else ""
-            reason += (
-                f"{self._nodes[replica.node].name} {'no longer votes in' if stays else 'leaves'} group 0"
-            )
-        for replica in doubled[:1]:
-            roles[replica.replica] = ReplicaRole.LEARNER
-            reason = f"{reason}; " if reason else ""
-            reason += f"{self._nodes[replica.node].name} no longer votes in group 0: its host has a voter"
-        changed = _with_roles(placed, roles)
-        further = self._roles_for_zones(changed, learners, wanted)
-        for replica in placed:
-            if replica.replica in further:
-                verb = "votes" if further[replica.replica] == ReplicaRole.VOTER else "no longer votes"
-                reason = f"{reason}; " if reason else ""
-                reason += f"{self._nodes[replica.node].name} {verb} in group 0, to survive the loss of a zone"
-        changed = _with_roles(changed, further)
-        loses_zone = not gone and not doubled and self._survival(placed).zones > self._survival(changed).zones
-        if (
-            loses_zone
-            and best_survival(zone_by_host(self._nodes), wanted).zones >= self._survival(placed).zones
-        ):
-            return  # The fourth voter waits until the node for the fifth is up.
-        if changed != placed:
-            self._change(SYSTEM_GROUP, changed, reason)
-
-    def _roles_for_zones(
-        self, placed: Placed, learners: list[PlacedReplica], wanted: int
-    ) -> dict[ReplicaId, int]:
-        """Returns new roles (voter or learner) for replicas of group 0 that let the group survive the loss of
-        a zone. It demotes voters until ``wanted`` are left or, if there are too few, promotes one of
-        ``learners``. The result is empty if the placement ``placed`` already survives that loss, if a voter
-        is down, or if no such change helps."""
-        voters = [replica for replica in placed if replica.role == ReplicaRole.VOTER]
-        if self._survival(voters).zones or any(self._is_down(replica) for replica in voters):
-            return {}
-        roles: dict[ReplicaId, int] = {}
-        while len(voters) > wanted:
-            surplus = self._surplus(voters)
-            voters.remove(surplus)
-            roles[surplus.replica] = ReplicaRole.LEARNER
-        if len(voters) < wanted:
-            taken = barred(voters, self._nodes, None)
-            for replica in learners:
-                if replica.node not in taken and self._survival(voters, self._nodes[replica.node]).zones:
-                    return {replica.replica: ReplicaRole.VOTER}
-        return roles if self._survival(voters).zones else {}
-
-    def _must_return(self, lost: NodeId) -> bool:
-        """Whether a data group still needs the node ``lost``, which the cluster has given up: the node votes
-        there, and the group has no majority without such nodes. The node then stays a learner of group 0,
-        because if it returns, it needs the current placements to hand its replicas over."""
-        groups = _groups_needing(self._state, self._seen, {lost}, counts_lost=False)
-        return any(group != SYSTEM_GROUP for group in groups)
-
-    def _learner_to_promote(
-        self, learners: list[PlacedReplica], zones: dict[str, int]
-    ) -> PlacedReplica | None:
-        """Returns the learner of group 0 whose zone has the fewest voters, or None if ``learners`` is empty.
-        ``zones`` has the number of voters in each zone."""
-        chosen: PlacedReplica | None = None
-        fewest = 0
-        for replica in learners:
-            voters = zones.get(self._nodes[replica.node].zone, 0)
-            if chosen is None or voters < fewest:
-                chosen, fewest = replica, voters
-        return chosen
-
-    def _voter_to_demote(
-        self, voters: list[PlacedReplica], zones: dict[str, int], zone: str
-    ) -> PlacedReplica | None:
-        """Returns the voter of group 0 that should become a learner, so that a node in ``zone`` can vote
-        instead. ``zones`` has the number of voters in each zone. It picks the last of ``voters`` in the zone
-        with the most voters, or None unless that zone has at least two more than ``zone``."""
-        chosen: PlacedReplica | None = None
-        most = zones.get(zone, 0) + 2
-        for replica in voters:
-            count = zones[self._nodes[replica.node].zone]
-            if count >= most:
-                chosen, most = replica, count
-        return chosen
-
     # --- Replicas -----------------------------------------------------------------------------------
 
     def _repair(self, group: GroupId) -> None:
@@ -555,7 +373,7 @@ class _Planner:
                     self._replace(group, placed, replica, use)
                     return
         bad = [replica for replica in placed if self._nodes[replica.node].state != NodeState.ACTIVE]
-        bad += self._sharing_a_host(placed)
+        bad += sharing_a_host(placed, self._nodes)
         bad.sort(key=self._removal_order)
         good = [replica for replica in placed if replica not in bad]
         old = bad[0] if bad else None
@@ -571,7 +389,12 @@ class _Planner:
             return  # Another node will take the replica, but not now.
         if old is None:
             if len(good) > self._wanted:
-                self._remove(group, placed, self._surplus(good), "has more replicas than wanted, and drops")
+                self._remove(
+                    group,
+                    placed,
+                    surplus_voter(good, self._nodes),
+                    "has more replicas than wanted, and drops",
+                )
         elif not self._awaits_successor(old, len(good)):
             self._remove(group, placed, old, "can do without")
 
@@ -617,20 +440,6 @@ class _Planner:
             self._arrived(first)
             self._arrived(second)
 
-    def _surplus(self, voters: Sequence[PlacedReplica], *added: NodeUse) -> PlacedReplica:
-        """Returns the voter whose removal leaves the best fault tolerance, assuming further voters on the
-        ``added`` nodes. Ties go, in this order, to a voter that must leave anyway, is in the zone with the
-        most voters, is not the preferred leader, or is on the fullest node."""
-        zones = [self._nodes[replica.node].zone for replica in voters] + [use.zone for use in added]
-        merits: list[tuple[Survival, bool, int, bool, int]] = []
-        for replica in voters:
-            use = self._nodes[replica.node]
-            rest = self._survival([other for other in voters if other != replica], *added)
-            merits.append(
-                (rest, not use.takes_replicas, zones.count(use.zone), replica != voters[0], use.replicas)
-            )
-        return voters[merits.index(max(merits))]
-
     def _remove(self, group: GroupId, placed: Placed, old: PlacedReplica, why: str) -> None:
         """Plans to remove the replica ``old`` from the group. A second replica goes in the same step if the
         group would still have too many, and tolerates more failures without it. ``why`` is a phrase for the
@@ -638,7 +447,7 @@ class _Planner:
         changed, uses = self._without(placed, old), [self._nodes[old.node]]
         rest = changed[:-1]
         if len(rest) > self._wanted:
-            second = self._surplus(rest)
+            second = surplus_voter(rest, self._nodes)
             if self._survival([replica for replica in rest if replica != second]) > self._survival(rest):
                 changed = (*self._without(rest, second), changed[-1])
                 uses.append(self._nodes[second.node])
@@ -684,7 +493,7 @@ class _Planner:
                 leaving.append(replica)
         if any(self._awaits_successor(old, len(staying)) for old in leaving if old.replica != newest.replica):
             return
-        if len(staying) >= min(self._wanted, self._active) and not self._sharing_a_host(staying):
+        if len(staying) >= min(self._wanted, self._active) and not sharing_a_host(staying, self._nodes):
             name = self._nodes[newest.node].name
             self._change(group, (*staying, *leaving), f"group {group} does without a new replica on {name}")
 
@@ -757,7 +566,7 @@ class _Planner:
             if central.id in cramped or central not in candidates.by_zone.get(central.zone, ()):
                 return None
             beside = [replica for replica in placed if replica.node in central.neighbours]
-            return beside[0] if beside else self._surplus(placed, central), central
+            return beside[0] if beside else surplus_voter(placed, self._nodes, central), central
         best: tuple[int, int] = (0, 1)
         chosen: tuple[PlacedReplica, NodeUse] | None = None
         better = self._better[tuple([nodes[replica.node].zone for replica in placed])]
@@ -821,32 +630,6 @@ def _better_zones(zones: tuple[str, ...], others: list[str]) -> list[list[tuple[
         gains = [(other, zones.count(zone) - zones.count(other) - 1) for other in others if other != zone]
         moves.append([(zone, 0), *[move for move in gains if move[1] >= 0]])
     return moves
-
-
-def system_voters(nodes: int) -> int:
-    """Returns the number of group 0's voters in a cluster of ``nodes`` nodes. It is never four, since four
-    voters tolerate no more failures than three."""
-    return SYSTEM_VOTERS_MAX if nodes >= SYSTEM_VOTERS_MAX else min(nodes, 3)
-
-
-def system_voters_wanted(state: ClusterState, uses: dict[NodeId, NodeUse], lost: int = 0) -> int:
-    """Returns how many hosts should vote in group 0. ``lost`` is the number of hosts that were given up but
-    not replaced yet, which still count toward the cluster's size.
-
-    A large cluster normally has five voters. It has three if three would survive the loss of a zone and five
-    would not, provided that the data groups are too small to survive the loss of two hosts anyway.
-    """
-    hosts = zone_by_host(uses)
-    with_absent = {use.host for use in uses.values() if use.state == NodeState.ACTIVE}
-    fewest = min(len(with_absent) + lost, 3)
-    most = max(fewest, system_voters(len(hosts) + lost))
-    if state.level < LEVEL_OF_COPIES or replicas_wanted(state) >= SYSTEM_VOTERS_MAX:
-        return most
-    return fewest if best_survival(hosts, fewest).zones > best_survival(hosts, most).zones else most
-
-
-def _with_roles(placed: Placed, roles: dict[ReplicaId, int]) -> Placed:
-    return tuple([replica._replace(role=roles.get(replica.replica, replica.role)) for replica in placed])
 
 
 def _leaderships(use: NodeUse) -> int:

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.shards.engine.balancing.nodes import uses_of, zone_by_host
-from quorate.shards.engine.balancing.planner import replicas_wanted, system_voters_wanted
+from quorate.shards.engine.balancing.nodes import replicas_wanted, uses_of, zone_by_host
 from quorate.shards.engine.balancing.steps import Observations, voters_sum
 from quorate.shards.engine.balancing.survival import critical_zones
+from quorate.shards.engine.balancing.system_group import system_voters_wanted
 from quorate.shards.engine.health.facts import Rule
 from quorate.shards.replica.system.state import ClusterState, NodeState, ReplicaRole
 

@@ -12,6 +12,7 @@ from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
 
 SPARE_AFTER_S: Final = 300
 """How long a node is away before a spare takes over, unless the cluster has another setting."""
+Placed = tuple[PlacedReplica, ...]
 
 
 class Limits(NamedTuple):

@@ -9,8 +9,14 @@ import pytest
 
 from quorate.ops.commands.cluster.copies import describe_loss
 from quorate.primitives.levels import LEVEL, LEVEL_OF_COPIES
-from quorate.shards.engine.balancing.nodes import absent_nodes, survival_of, uses_of, zone_by_host
-from quorate.shards.engine.balancing.planner import plan_members, replicas_wanted
+from quorate.shards.engine.balancing.nodes import (
+    absent_nodes,
+    replicas_wanted,
+    survival_of,
+    uses_of,
+    zone_by_host,
+)
+from quorate.shards.engine.balancing.planner import plan_members
 from quorate.shards.engine.balancing.preview import carried_out, whole_plan
 from quorate.shards.engine.balancing.rules import Rules
 from quorate.shards.engine.balancing.steps import Limits, Observations
