@@ -1,4 +1,4 @@
-"""Checks of arguments that state machines share, and the refusals that go with them."""
+"""Argument checks that state machines share, and the error results for arguments that fail them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def indefinite(noun: str) -> str:
 
 
 def bad_op(name: str) -> Result:
-    """The refusal of an operation that the type called ``name`` does not have."""
+    """Returns the error result for an operation that the type ``name`` does not have."""
     return Code.BAD_REQUEST, f"not an operation of {indefinite(name)}".encode()
 
 
@@ -43,8 +43,8 @@ def asks_page(args: list[Any]) -> bool:
 
 
 def cut(body: bytes, lengths: list[Any], values_max: int) -> list[bytes] | Result:
-    """Splits ``body`` into values of these lengths. Returns a refusal if they do not fit, or if there are
-    more than ``values_max``."""
+    """Splits ``body`` into values of these lengths. Returns an error result if the lengths do not match the
+    body, the body is too large, or there are more than ``values_max`` values."""
     if len(lengths) > values_max or len(body) > VALUE_BYTES_MAX:
         return TOO_LARGE
     if not all(within(length, 1, len(body)) for length in lengths) or sum(lengths) != len(body):

@@ -10,7 +10,7 @@ from quorate.primitives.wire.operations import Operation
 
 
 class CheckedMachine(Machine):
-    """The base of new types: ``execute`` and ``read`` get only what ``OPERATIONS`` permits.
+    """The base class of new types: ``execute`` and ``read`` get only requests that ``OPERATIONS`` permits.
 
     The descriptions then decide what a log entry does, so their ranges must not change once released.
     """

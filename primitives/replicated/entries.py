@@ -10,14 +10,15 @@ Clearing raises the incarnation, which hides all rows at once, and removes them 
 entry stays visible until the command of its timer is applied.
 
 An entry may be bound to a session: the session's number, with ``BOUND_BIT``, takes the place of the expiry.
-Readers check whether the session is alive, so the log entry that ends a session hides its entries at once;
-their rows are removed in slices. Table ``BOUND`` finds the entries of a session, and table ``COUNTS`` has
-their number.
+Readers check whether the session is alive, so the log entry that ends a session hides its entries at once.
+Such entries are *void*, and their rows are removed in slices. Table ``BOUND`` indexes the entries by session,
+and table ``COUNTS`` has their number.
 
 An entry of a map may count distinct members. Its row then ends with a *tag*, the id of the event that began
 the count. Table ``MEMBERS`` has the members under this tag, and they are removed in slices when the entry is.
 
-The functions take the row of ``META`` as ``meta``, and an entry's key with its incarnation as ``at``.
+In the functions below, ``meta`` is the row of ``META``, and ``at`` is an entry's row key: the incarnation and
+the key.
 """
 
 from __future__ import annotations
@@ -36,24 +37,24 @@ from quorate.primitives.wire.records import U64
 META: Final = 0
 ENTRIES: Final = 1
 BOUND: Final = 2
-"""Session, 8 bytes, incarnation and key → nothing."""
+"""Session (8 bytes), incarnation and key → nothing."""
 COUNTS: Final = 3
 """Incarnation and session, 8 bytes each → the number of entries bound to the session, 8 bytes."""
 TABLES: Final = 4
-"""The number of these tables."""
+"""The number of tables above."""
 MEMBERS: Final = 32
 """Only in maps: a tag and a member → nothing."""
 
 SLICE_ROWS: Final = 250
-"""Cleared entries that one slice removes, with their timers."""
+"""The number of cleared entries, with their timers, or of members that one slice removes."""
 SLICE_BOUND: Final = 50
-"""Entries of an ended session that one slice removes."""
+"""The number of an ended session's entries that one slice removes."""
 BOUND_BIT: Final = 1 << 63
-"""Marks the number of a session in the place of an expiry."""
+"""Set in the expiry field if the field holds a session's number."""
 
 HEADER: Final = ENTRY_HEADER
 _META: Final = struct.Struct(">QQB")
-"""The incarnation, its number of entries, and whether a timer to remove older ones is armed."""
+"""The incarnation, its number of entries, and whether the timer that removes older incarnations is armed."""
 _NEW_META: Final = _META.pack(0, 0, 0)
 _NEVER: Final = bytes(8)
 # Offsets in a row.
@@ -75,7 +76,7 @@ def meta_of(view: View) -> bytes:
 
 
 def place(meta: bytes, key: bytes) -> bytes:
-    """Returns the incarnation and ``key``: where the entry is."""
+    """Returns the row key of an entry: the current incarnation and ``key``."""
     return meta[:8] + key
 
 
@@ -86,8 +87,8 @@ def find(view: View, at: bytes) -> bytes | None:
 
 
 def claim(ctx: Context, meta: bytes, at: bytes) -> tuple[bytes | None, bytes]:
-    """Like :func:`find`, for a command that changes the entry: removes it if its session has ended. Also
-    returns the row of ``META``."""
+    """Looks up an entry that a command will change, and removes it if its session has ended. Returns the
+    entry's row or None, and the updated row of ``META``."""
     row = ctx.table(ENTRIES).get(at)
     if row is not None and is_void(ctx, row):
         delete(ctx, at, meta, row, EventKind.EXPIRED)
@@ -109,7 +110,7 @@ def _session(row: bytes) -> int:
 
 
 def is_bound(row: bytes) -> bool:
-    """Returns whether the entry ends with a session."""
+    """Returns whether the entry is bound to a session."""
     return row[_EXPIRY_AT] & _IS_BOUND != 0
 
 
@@ -119,8 +120,8 @@ def is_void(view: View, row: bytes) -> bool:
 
 
 def left(view: View, row: bytes) -> int:
-    """Returns what is left of the entry's time to live in ms, at least 1; otherwise its expiry: 0, or the
-    session with ``BOUND_BIT``."""
+    """Returns the entry's remaining time to live in ms, at least 1. For an entry without a time to live,
+    returns its expiry field: 0, or the session's number with ``BOUND_BIT``."""
     expiry = int(U64.unpack_from(row, _EXPIRY_AT)[0])
     if not expiry or expiry & BOUND_BIT:
         return expiry
@@ -128,7 +129,7 @@ def left(view: View, row: bytes) -> int:
 
 
 def _is_plain(row: bytes) -> bool:
-    """Whether the entry has no timer and no tag, which make its row longer, and no session."""
+    """Returns whether the entry has no timer, tag or session. A timer or a tag makes its row longer."""
     return len(row) == _TIMER_AT and not row[_EXPIRY_AT] & _IS_BOUND
 
 
@@ -158,7 +159,7 @@ def _count(ctx: Context, at: bytes, session: int, change: int) -> None:
 
 
 def tag_of(row: bytes) -> bytes:
-    """The tag of an entry that counts members; empty for others."""
+    """Returns the tag of an entry that counts members, or ``b""`` for any other entry."""
     return b"" if len(row) == _TIMER_AT or len(row) == _TIMER_END else row[-_TAG_BYTES:]
 
 
@@ -167,7 +168,8 @@ def _untagged(row: bytes) -> bytes:
 
 
 def _unhook(ctx: Context, at: bytes, row: bytes) -> None:
-    """Removes the timer or the session of an entry that is removed or replaced, and its members."""
+    """Cleans up after an entry that is removed or replaced: cancels its timer or unbinds it from its session,
+    and schedules the removal of its members."""
     tag = tag_of(row)
     if tag:
         ctx.arm(0, _DROP_MEMBERS + tag)
@@ -183,7 +185,7 @@ def encode_entry(view: View, row: bytes) -> bytes:
 
 
 def value_of(view: View, row: bytes) -> bytes:
-    """The entry's value."""
+    """Reads the entry's value from the event that set it."""
     value = view.event(event_id_of(row))
     if value is None:
         raise InvariantViolation("an entry without the event that set it")
@@ -191,7 +193,7 @@ def value_of(view: View, row: bytes) -> bytes:
 
 
 def event_id_of(row: bytes) -> bytes:
-    """The event id of the event that set the entry's value."""
+    """Returns the id of the event that set the entry's value."""
     return row[:_CREATED_AT]
 
 
@@ -211,8 +213,9 @@ def write(
     bound: bool = False,
     keeps_members: bool = False,
 ) -> None:
-    """Sets the entry, whose row was ``old``. It lives for ``ttl_ms`` of log time; with 0 forever or, if
-    ``bound``, as long as the session of the command. ``keeps_members``: those that it counts stay."""
+    """Sets the entry, whose previous row is ``old``. It lives for ``ttl_ms`` of log time. If that is 0, it
+    lives forever or, with ``bound``, as long as the command's session. With ``keeps_members``, it keeps the
+    members that it has counted."""
     tag = b""
     if keeps_members and old is not None:
         tag, old = tag_of(old), _untagged(old)
@@ -247,7 +250,7 @@ def has_member(view: View, row: bytes, member: bytes) -> bool:
 
 
 def add_member(ctx: Context, at: bytes, member: bytes) -> None:
-    """Notes a member of an entry whose value this command has set."""
+    """Adds a member to an entry whose value this command has set."""
     row = ctx.table(ENTRIES).get(at)
     if row is None:
         raise InvariantViolation("a member of an entry that is not there")
@@ -259,7 +262,7 @@ def add_member(ctx: Context, at: bytes, member: bytes) -> None:
 
 
 def _drop_members(ctx: Context, tag: bytes) -> None:
-    """Removes a slice of the members that an entry had."""
+    """Removes a slice of the members under ``tag``, and arms a timer for the rest."""
     members = ctx.table(MEMBERS)
     rows = list(islice(members.scan(tag, tag + b"\xff"), SLICE_ROWS))  # No key begins with this byte.
     for key, _ in rows:
@@ -303,7 +306,8 @@ def clear(ctx: Context) -> None:
 
 
 def timer_key(payload: bytes) -> bytes:
-    """The key of the entry that a timer expires; see ``Machine.timer_key``."""
+    """Returns the key of the entry that a timer expires, or ``NO_KEY`` for other timers; see
+    ``Machine.timer_key``."""
     return payload[len(_EXPIRE) + 8 :] if payload[:1] == _EXPIRE else NO_KEY
 
 
@@ -343,7 +347,7 @@ def session_ended(ctx: Context, session: int) -> bool:
             raise InvariantViolation("a session is bound to an entry that is not there")
         if at[:8] == meta[:8]:
             delete(ctx, at, meta, row, EventKind.EXPIRED)
-        else:  # cleared before
+        else:  # The entry was already cleared.
             entries.delete(at)
             ctx.release(event_id_of(row))
             _unbind(ctx, at, row)
@@ -367,8 +371,8 @@ def behind(view: View, incarnation: bytes, after: bytes, *, values: bool) -> Ite
 def between(
     view: View, incarnation: bytes, start: bytes, end: bytes, *, values: bool, reverse: bool = False
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Iterates over the entries from the key ``start`` (empty: the first) to before ``end`` (empty: to the
-    last), in order or reversed: keys, with encoded entries if ``values``, otherwise with nothing."""
+    """Iterates over the entries with ``start <= key < end``, in order or reversed. An empty bound is open.
+    Yields each key with its encoded entry, or with ``b""`` unless ``values`` is set."""
     last = incarnation + end if end else U64.pack(U64.unpack(incarnation)[0] + 1)
     for at, row in view.view(ENTRIES).scan(incarnation + start, last, reverse=reverse):
         if is_void(view, row):

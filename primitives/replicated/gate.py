@@ -1,7 +1,7 @@
 """A gate: deferred commands that wait for the same event, which answers them all.
 
-Latches and barriers use it. The event answers a slice of the waiters, and a timer continues. It covers those
-that wait at that moment; later ones wait for the next event.
+Latches and barriers use it. The event answers a slice of the waiters, and a timer answers the rest. It
+answers only the commands that wait at that moment; later ones wait for the next event.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from quorate.primitives.wire.records import U64
 GATE_TABLES: Final = 3
 """The number of tables that a gate takes."""
 PASSED: Final = struct.Struct(">QI")
-"""The answer to a waiter: its ticket, which is the revision of its command, and its number among those that
-passed with it, from 0."""
+"""The answer to a waiter: its ticket, which is the revision of its command, and its index among the waiters
+that the same event released."""
 
 _STATE: Final = struct.Struct(">QI")
 _REST: Final = struct.Struct(">BQQI")
-"""The rest of a timer's payload: the code of the answers, the tickets after and up to which waiters are
-answered, and the next number."""
+"""A timer's payload after its prefix: the code to answer with, the range of tickets to answer (exclusive
+start, inclusive end), and the index of the next waiter."""
 _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait here")
 
 
@@ -32,7 +32,8 @@ class _State(NamedTuple):
     """The one row of a gate's first table."""
 
     opened: int = 0
-    """Tickets up to this revision have passed, though their waiters may not be answered yet."""
+    """The gate has opened for all tickets up to this revision, though their waiters may not be answered
+    yet."""
     waiting: int = 0
     """The number of waiters with later tickets."""
 
@@ -61,7 +62,7 @@ class Gate:
         return PENDING
 
     def open(self, ctx: Context, code: int = Code.OK) -> None:
-        """Answers all waiters: with OK and ``PASSED``, or with another code and nothing."""
+        """Answers all waiters with ``code``. Only OK comes with a result, in the format ``PASSED``."""
         state = self._state(ctx)
         if state.waiting:
             self._save(ctx, _State(ctx.revision, 0))
@@ -87,8 +88,8 @@ class Gate:
         return int(U64.unpack(entry.place)[0])
 
     def _answer(self, ctx: Context, code: int, after: int, last: int, number: int) -> None:
-        """Answers a slice of the waiters for one event. Those for an earlier one may not be answered yet, and
-        keep their own answers and numbers."""
+        """Answers a slice of the waiters with ``after < ticket <= last``, and arms a timer for the rest.
+        Waiters of an earlier event may still be in the line; they get that event's code and indexes."""
         start, end = U64.pack(after + 1), U64.pack(last + 1)
         for _ in range(SLICE_WAITERS):
             entry = self._line.first(ctx, start, end)
@@ -104,7 +105,8 @@ class Gate:
         ctx.arm(0, self._timer + _REST.pack(code, after, last, number))
 
     def _forget(self, ctx: Context, entries: list[LineEntry]) -> list[int]:
-        """Counts out removed waiters, and returns the tickets of those that still waited."""
+        """Subtracts removed waiters from the count, and returns the tickets of those for which the gate had
+        not opened."""
         state = self._state(ctx)
         tickets = [int(U64.unpack(entry.place)[0]) for entry in entries]
         tickets = [ticket for ticket in tickets if ticket > state.opened]

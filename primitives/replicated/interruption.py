@@ -24,7 +24,7 @@ class Call:
 
     def __init__(self, name: str, kind: str, group: int, revision: int, log_time_ms: int) -> None:
         self.name = name
-        """The state machine's name, after its namespace."""
+        """The state machine's name, prefixed by its namespace."""
         self.kind = kind
         self.group = group
         self.revision = revision
@@ -34,11 +34,11 @@ class Call:
         self.is_limited = True
         """Whether the watchdog may interrupt it."""
         self.is_shielded = True
-        """Whether the host's code runs, which an exception could leave half done."""
+        """Whether the host's own code is running, which an exception could leave half done."""
         self.is_late: Callable[[], bool] = bool
-        """Returns whether its time is up. The watchdog sets it."""
+        """Returns whether the call has used up its CPU time. The watchdog sets this function."""
         self.interruption: Interrupted | None = None
-        """The first one, whose traceback has the slow line."""
+        """The first interruption of this call. Its traceback shows the slow line."""
 
     @property
     def is_query(self) -> bool:
@@ -60,7 +60,8 @@ class Watchdog(Protocol):
     """Whether a signal handler of the program may raise an exception in a call, as Ctrl-C does."""
 
     def forbids(self, call: Call, created: int) -> bool:
-        """Whether an operator has stopped the state machine, which was created at this revision."""
+        """Returns whether an operator has stopped the state machine that was created at revision
+        ``created``."""
 
     def run(self, call: Call, function: Callable[[], Any]) -> Any:
         """Calls ``function``. Raises :class:`Interrupted` if it took too long, however it ended."""
@@ -73,7 +74,7 @@ RUNNING: Final[ContextVar[Call | None]] = ContextVar("running", default=None)
 
 
 def shielded(function: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
-    """Marks a function that uses the host's tables. An interruption comes before or after it."""
+    """Decorates a function that uses the host's tables, so that it is never interrupted halfway."""
 
     @wraps(function)
     def whole(*arguments: _Arguments.args, **keywords: _Arguments.kwargs) -> _Result:

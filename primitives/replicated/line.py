@@ -1,7 +1,8 @@
 """A line of deferred commands that wait for something, in two tables of a partition.
 
-One table has the waiters by place, the other the places by waiter. A waiter begins with the number of its
-session, so the waiters of an ended session are found quickly. Each waiter counts as a hold of its session.
+A waiter's *place* is the key that orders it in the line. One table maps places to waiters, the other waiters
+to places. A waiter begins with the number of its session, so the waiters of an ended session are found
+quickly. Each waiter counts as a hold of its session.
 """
 
 from __future__ import annotations
@@ -14,9 +15,9 @@ from quorate.primitives.replicated.machine import Context, View
 from quorate.primitives.wire.records import U64
 
 WAITER_BYTES: Final = 18
-"""The length of what ``Context.defer`` returns."""
+"""The length of a waiter, as ``Context.defer`` returns it."""
 SLICE_WAITERS: Final = 100
-"""Waiters that one command removes of an ended session, or passes over because their session has ended."""
+"""The number of an ended session's waiters that one command removes or skips."""
 WAITERS_MAX: Final = 100_000
 """A line with this many waiters refuses more with OVERLOADED."""
 
@@ -27,7 +28,7 @@ class LineEntry(NamedTuple):
     place: bytes
     waiter: bytes
     load: bytes
-    """Data stored with it."""
+    """The data that the state machine stored with the waiter."""
 
     @property
     def session(self) -> int:
@@ -80,7 +81,7 @@ class Line:
         ctx.table(self._places_table).delete(entry.waiter)
 
     def behind(self, view: View, place: bytes) -> Iterator[LineEntry]:
-        """All behind ``place`` (empty: all), in order."""
+        """Iterates in order over the waiters after ``place``, or over all waiters if it is empty."""
         for found, row in view.view(self._entries_table).scan(place + b"\x00" if place else b""):
             yield _line_entry(found, row)
 
@@ -94,8 +95,8 @@ class Line:
         return entry
 
     def drop(self, ctx: Context, session: int) -> list[LineEntry]:
-        """Removes up to ``SLICE_WAITERS`` waiters of an ended session and returns them. If there are fewer,
-        none is left."""
+        """Removes up to ``SLICE_WAITERS`` waiters of an ended session and returns them. A shorter list means
+        that none is left."""
         rows = ctx.table(self._places_table).scan(U64.pack(session), U64.pack(session + 1))
         places = [place for _, place in islice(rows, SLICE_WAITERS)]
         entries = [entry for place in places if (entry := self.at(ctx, place)) is not None]

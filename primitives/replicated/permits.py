@@ -1,11 +1,10 @@
 """Permits that sessions hold, and the line of requests for them, for semaphores and read-write locks.
 
 A partition has a number of permits. A grant takes some of them, until it is released or its session ends.
-Requests are served in the order in which they came, so one for many permits is not passed over by later ones
-for few.
+Requests are served in the order in which they came, so later small requests do not overtake a large one.
 
-The log entry that ends a session frees its permits: the first request that needs them finds them, or else the
-cleaning up after the session.
+The log entry that ends a session frees its permits: the first request that needs them reclaims them, unless
+the session's cleanup has already done so.
 """
 
 from __future__ import annotations
@@ -25,9 +24,10 @@ from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
 
 SLICE_GRANTS: Final = 100
-"""Grants that one command makes, or removes of an ended session."""
+"""The number of grants that one command makes, or removes for an ended session."""
 GRANTS_A_REVISION: Final = 256
-"""A token is the revision of the command that granted, times this, plus the number of the grant in it."""
+"""A token is ``revision * GRANTS_A_REVISION + index``, from the granting command's revision and the grant's
+index in that command."""
 
 GRANT: Final = struct.Struct(">QQ")
 """The key of a grant: the session's number and the token."""
@@ -42,12 +42,13 @@ _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait for permits")
 
 
 class PermitsState(NamedTuple):
-    """The numbers of a partition's permits."""
+    """The counters of a partition's permits."""
 
     limit: int
-    """All permits, free or taken."""
+    """The total number of permits, free or taken."""
     taken: int = 0
-    """It is above the limit after the limit was lowered. Permits of ended sessions may be among them."""
+    """The number of granted permits, which may include those of ended sessions. It can exceed the limit after
+    the limit was lowered."""
     served: int = 0
     """The ticket of the last request that left the head of the line."""
     waiting: int = 0
@@ -72,11 +73,13 @@ class Permits:
         self._sessions_table: Final = 2
         """Session → the permits of all its grants."""
         self._line: Final = Line(3)
-        """A request's place is its ticket, the revision at which it came; its load, the permits it wants."""
+        """The waiting requests. A request's place is its ticket, the revision of its command. Its load is the
+        number of permits that it wants."""
 
     def acquire(self, ctx: Context, permits: int, *, wait: bool) -> Result:
-        """Takes permits and answers the token, 8 bytes. If too few are free, or others wait, the reply is
-        deferred with ``wait``, otherwise CONDITION. It is CONDITION, too, if there are fewer in all."""
+        """Takes permits and answers with the 8-byte token. If too few are free, or other requests wait, it
+        defers the reply with ``wait`` and answers CONDITION without. A request for more than the limit always
+        gets CONDITION."""
         state = self.state(ctx)
         if not state.waiting:
             if permits > state.free:
@@ -95,8 +98,8 @@ class Permits:
         return PENDING
 
     def release(self, ctx: Context, session: int, token: int, *, keep: int = 0) -> Result:
-        """Releases a grant, or all of its permits but ``keep``. CONDITION if the session has no such grant,
-        or one of fewer permits."""
+        """Releases a grant, except for ``keep`` of its permits. Answers CONDITION if the session has no such
+        grant, or if the grant has fewer than ``keep`` permits."""
         if not 0 < token < 1 << 64:
             return CONDITION
         key = GRANT.pack(session, token)
@@ -116,18 +119,18 @@ class Permits:
         return OK
 
     def check(self, ctx: Context, token: int) -> Result:
-        """CONDITION unless the command's session has the grant with that token."""
+        """Answers OK if the command's session has the grant with this token, otherwise CONDITION."""
         if not 0 < token < 1 << 64:
             return CONDITION
         return CONDITION if ctx.view(self._grants_table).get(GRANT.pack(ctx.session, token)) is None else OK
 
     def resize(self, ctx: Context, limit: int) -> None:
-        """Sets the number of all permits. Grants stay, even if they are more."""
+        """Sets the total number of permits. Existing grants stay, even if they exceed it."""
         self.serve(ctx, self.state(ctx)._replace(limit=limit))
 
     def serve(self, ctx: Context, state: PermitsState, looks: int = SLICE_GRANTS) -> None:
-        """Grants permits to the first in the line while enough are free, and saves the state. After ``looks``
-        requests, a timer continues."""
+        """Grants permits to the requests at the head of the line while enough are free, and saves the state.
+        It handles at most ``looks`` requests, and arms a timer for the rest."""
         if not ctx.use():
             self._save(ctx, state)
             return
@@ -173,12 +176,12 @@ class Permits:
                 self.release(ctx, U64.unpack_from(waiter)[0], U64.unpack(granted)[0])
         elif self._line.withdraw(ctx, waiter) is not None:
             state = self.state(ctx)
-            # Those behind it may want fewer permits.
+            # The next requests may want fewer permits, and fit now.
             self.serve(ctx, state._replace(waiting=state.waiting - 1))
         return OK
 
     def would_wait(self, view: View, permits: int) -> bool:
-        """Whether a call that takes this many permits would have to wait."""
+        """Returns whether a request for this many permits would have to wait."""
         return self.state(view).waiting > 0 or permits > self.free(view)
 
     def keeper(self, view: View) -> int | None:
@@ -188,8 +191,9 @@ class Permits:
         return None
 
     def claims(self, view: View) -> Iterator[tuple[int, bool, int, int]]:
-        """The session of each grant, and then of each request in the line, with ``True``, the permits and the
-        number of the claim."""
+        """Iterates over the grants of live sessions, and then over their waiting requests. Yields the
+        session, whether it waits, the number of permits, and the grant's token or the request's sequence
+        number."""
         for key, row in view.view(self._grants_table).scan():
             session, token = GRANT.unpack(key)
             if view.alive(session):
@@ -199,7 +203,7 @@ class Permits:
                 yield entry.session, True, U64.unpack(entry.load)[0], entry.sequence
 
     def state(self, view: View) -> PermitsState:
-        """Returns the present numbers."""
+        """Returns the current counters."""
         row = view.view(0).get(b"")
         if row is not None:
             return PermitsState(*_STATE.unpack(row))
@@ -235,7 +239,7 @@ class Permits:
         return entry
 
     def _grant(self, ctx: Context, session: int, permits: int, number: int) -> bytes:
-        """Notes the grant of that number in this command, and returns its token."""
+        """Stores a grant and returns its token. ``number`` is the grant's index in this command."""
         token = ctx.revision * GRANTS_A_REVISION + number
         ctx.table(self._grants_table).put(GRANT.pack(session, token), U64.pack(permits))
         self._count(ctx, session, permits)

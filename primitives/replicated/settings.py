@@ -1,8 +1,8 @@
-"""The number that ``configure`` changes, such as a queue's capacity.
+"""Stores the setting that ``configure`` changes, such as a queue's capacity.
 
 The catalog keeps the configuration that a primitive was created with, because older clients compare it with
 their own. Later values are in one row of the primitive, 8 bytes each, with the current one last. A client
-whose handle names another value than the first asks for that row, and accepts each value in it.
+whose handle names a value other than the original one asks for that row, and accepts each value in it.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from quorate.primitives.wire.operations import Number, Operation, Space
 from quorate.primitives.wire.records import U64
 
 VALUES_MAX: Final = 16
-"""The values that the row keeps."""
+"""The number of recent values that the row keeps."""
 _KEY: Final = b"settings"
-"""In table 0, beside the state of these types."""
+"""The row's key in table 0, which also holds the primitive's own state."""
 
 
 def describe(number: Number, doc: str) -> Operation:
@@ -46,7 +46,7 @@ def current(view: View, default: int) -> int:
 
 
 def store(ctx: Context, number: int) -> None:
-    """Makes a number the current setting; 0: there is none."""
+    """Makes ``number`` the current setting. 0 stands for the type's default."""
     new = U64.pack(number)
     earlier = [value for value in values_in(row_of(ctx)) if value != new]
     ctx.table(0).put(_KEY, b"".join(earlier[1 - VALUES_MAX :]) + new)

@@ -54,7 +54,7 @@ class Flag:
     """The flag of APPEND."""
 
     SESSION: Final = 16
-    """Without a time to live: the entry ends with the session."""
+    """Binds the entry to the session. The time to live must then be 0."""
 
 
 class QueryOp:
@@ -64,13 +64,13 @@ class QueryOp:
 
 
 _BOUND_BYTES_MAX: Final = ENCODED_KEY_BYTES_MAX + 1
-"""A bound may lie just behind a key."""
+"""A bound may be one byte longer than a key, so that it can name the position right after that key."""
 _START: Final = Bytes("start", 0, _BOUND_BYTES_MAX)
 _END: Final = Bytes("end", 0, _BOUND_BYTES_MAX)
 _VOID_MAX: Final = 1000
-"""The entries of ended sessions that one command passes."""
+"""The number of ended sessions' entries that POP skips before it asks the client to retry."""
 NUMBERED: Final = b"number"
-"""The key of the row of ``META`` with the last number that was chosen. It outlives the entries."""
+"""The key in ``META`` of the last generated number. The row stays when the entries are removed."""
 OVERFLOW: Final[Result] = (Code.OVERFLOW, b"all numbers of generated keys are used up")
 
 POP: Final = Operation(
@@ -126,12 +126,13 @@ APPEND_ELEMENT: Final = Operation(
 
 
 def is_prefix(item: Any) -> bool:
-    """Returns whether a number can follow ``item`` in an encoded key. Those of integers have a fixed size."""
+    """Returns whether ``item`` is an encoded text or bytes key with room for a number. An integer key has a
+    fixed size, so it is no prefix."""
     return type(item) is bytes and 0 < len(item) <= PREFIX_BYTES_MAX + 1 and item[:1] in (b"\x02", b"\x03")
 
 
 def numbered(prefix: bytes, number: int) -> bytes:
-    """The encoded key with this number behind ``prefix``."""
+    """Returns the encoded key that consists of ``prefix`` and the zero-padded number."""
     return prefix + str(number).zfill(DIGITS).encode()
 
 
@@ -215,8 +216,9 @@ def _append(ctx: Context, args: list[Any], body: bytes, has_values: bool) -> Res
 
 
 def choose(ctx: Context, prefix: bytes, end: bytes = b"") -> int:
-    """Chooses the number of a new key, which ``end`` follows; 0 if none is left. Clients may have put entries
-    with such keys, perhaps a million in a row. The steps grow, so that it passes them quickly."""
+    """Generates a number for which the key of ``prefix``, the number and ``end`` is free. Returns 0 if none
+    is left. Clients may have put such keys themselves, perhaps a million consecutive ones, so the step
+    doubles after each collision."""
     number, step = _last_number(ctx), 1
     while number + step <= NUMBER_MAX:
         number += step

@@ -1,13 +1,14 @@
-"""The entries of ``kv`` and ``etcd`` key spaces, and what they were at earlier revisions.
+"""Stores the entries of ``kv`` and ``etcd`` key spaces, and their versions at earlier revisions.
 
 An entry's row begins with the id of the event that set its value. The *head* follows: it belongs to the type,
 and its last 8 bytes are the entry's lease. The event has the head, too, and then the entry's value. When the
-entry changes, its row moves to ``VERSIONS`` and says there until when it held. So the state at an earlier
-revision is what holds there, in both tables. Table ``ENDED`` finds the versions that a compaction removes.
-All revisions here are those of the Raft group.
+entry changes, its row moves to ``VERSIONS``, together with the revision at which it ended. So a read at an
+earlier revision merges the rows of ``ENTRIES`` and ``VERSIONS`` that were current then. Table ``ENDED``
+indexes the versions by their end, for compaction. All revisions here are those of the Raft group.
 
-Many entries are removed at once by a *removal*: a range in which every older entry has ended. Slices move the
-rows of these entries later. Until then each reader checks the removals.
+A large range is deleted in one step by storing a *removal*, a range tombstone that ends every older entry in
+the range. Timers then move the rows of these entries in slices. Until they finish, each reader checks the
+removals.
 """
 
 from __future__ import annotations
@@ -26,35 +27,37 @@ from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.records import U32, U64
 
 META: Final = 0
-"""By name: a few single rows, see below."""
+"""Name → one of a few single rows; see ``_COMPACTED`` and the names after it."""
 ENTRIES: Final = 1
-"""By key: event id (10 bytes) and the type's head."""
+"""Key → the event id (10 bytes) and the type's head."""
 VERSIONS: Final = 2
-"""By *place* and revision: until which revision it held (8 bytes), then the row as it was in ``ENTRIES``."""
+"""*Place* (see :func:`_place`) and revision → the revision at which the version ended (8 bytes), then the row
+as it was in ``ENTRIES``."""
 ENDED: Final = 3
-"""By the revision at which a version ended, its place and its own revision: a byte if no event names the
-version's value as replaced."""
+"""The revision at which a version ended, its place and its own revision → one byte if compaction must release
+the version's value, because no event names it as ``previous``; otherwise nothing."""
 MARKS: Final = 4
-"""By log time: the revision that was reached then."""
+"""Log time → the revision at that time."""
 ATTACHED: Final = 5
-"""By lease and key: nothing."""
+"""Lease and key → nothing."""
 
 RANGE_REMOVED: Final = 16
-"""The kind of an event: a range of entries was removed at once. Its value has a head, the length of the
-range's start (4 bytes), start and end."""
+"""The kind of the event for a removal. Its value has a head, the length of the range's start (4 bytes), the
+start and the end."""
 SINGLE_REMOVALS_MAX: Final = 8
-"""If a range has more entries, they are removed at once."""
+"""A range with up to this many entries is deleted entry by entry, a larger one by a removal."""
 REMOVALS_MAX: Final = 16
-"""Removals whose entries are still in ``ENTRIES``."""
+"""The number of removals that may wait for their cleanup at the same time."""
 SLICE_ROWS: Final = 100
-"""Entries or versions that a slice removes."""
+"""The number of entries or versions that one slice removes."""
 PASSED_MAX: Final = 2000
-"""Entries that a slice looks at."""
+"""The number of entries that one slice scans."""
 MARK_ROWS: Final = 500
 MARKS_MAX: Final = 10
-"""A query passes about this many times ``MARK_ROWS`` rows that do not count."""
+"""A query ends early after it has skipped about ``MARKS_MAX * MARK_ROWS`` rows that are invisible at its
+revision."""
 VERSIONS_PASSED_MAX: Final = 16
-"""If a key has more versions, a listing finds the right one instead of passing all."""
+"""If a key has more versions than this, a listing seeks to the right one instead of scanning them all."""
 EVENT_ID_BYTES: Final = 10
 
 _COMPACTED: Final = b"compacted"
@@ -63,19 +66,19 @@ LOST: Final = b"lost"
 """The revisions that were lost when the cluster was restored from a backup, or recovered. Nothing else writes
 the row; see :func:`add_lost`."""
 _REMOVALS: Final = b"removals"
-"""The removals whose entries are still in ``ENTRIES``, in their order."""
+"""The removals whose rows are not cleaned up yet, oldest first."""
 _REMOVAL: Final = struct.Struct(">10sHH")
 """A removal's event id, and the lengths of its start and end, which follow."""
 _KEEP: Final = b"keep"
 """How long versions are kept, in ms."""
 _MARKING: Final = b"marking"
-"""Whether a timer is armed that will note the time and the revision."""
+"""Exists while the timer for the next row of ``MARKS`` is armed."""
 _MARKS_PER_PERIOD: Final = 8
-"""So many marks are set in the time that versions are kept."""
+"""The number of marks in one retention period."""
 _MARK_MS_MIN: Final = 1000
 _NO_LEASE: Final = bytes(8)
 _BEHIND_VERSIONS: Final = b"\xff" * 9
-"""Behind a place: follows its versions, and comes before the next place."""
+"""Appended to a place, it sorts after all versions of that place and before the next place."""
 _COMPACT: Final = b"\x00"
 _REMOVE: Final = b"\x01"
 _MARK: Final = b"\x02"
@@ -85,11 +88,11 @@ Row = tuple[bytes, bytes]
 
 
 class Busy(Exception):
-    """A command would pass too many entries of removed ranges."""
+    """A command would scan too many rows, or too many removals wait for their cleanup."""
 
 
 class Passing:
-    """How many entries a command may still look at."""
+    """The budget of rows that a command may still scan."""
 
     __slots__ = ("left",)
 
@@ -97,7 +100,7 @@ class Passing:
         self.left = left
 
     def one(self) -> None:
-        """Counts an entry. Raises :class:`Busy`."""
+        """Counts one scanned row. Raises :class:`Busy` if the budget is exceeded."""
         self.left -= 1
         if self.left < 0:
             raise Busy
@@ -109,28 +112,28 @@ class _Removal(NamedTuple):
     event_id: bytes
     start: bytes
     end: bytes
-    """Empty: to the last."""
+    """Exclusive. Empty if the range has no upper bound."""
 
 
 # --- Reading ----------------------------------------------------------------------------------------------
 
 
 def compacted(view: View) -> int:
-    """The oldest revision that can be read; 0: any."""
+    """Returns the oldest revision that can be read, or 0 if nothing is compacted."""
     return int(U64.unpack(view.view(META).get(_COMPACTED) or bytes(8))[0])
 
 
 def add_lost(row: bytes, last: int, first: int) -> bytes:
-    """Adds to the row ``LOST`` what lies between the ``last`` revision that is left and the ``first`` one
-    with which the cluster goes on."""
+    """Returns the row ``LOST`` with one more gap: the revisions between ``last``, the last one that survived,
+    and ``first``, with which the cluster continues."""
     if row and U64.unpack_from(row, len(row) - 8)[0] >= last:  # An interrupted recovery is repeated.
         return row[:-8] + U64.pack(first)
     return row + U64.pack(last) + U64.pack(first)
 
 
 def lost(row: bytes, revision: int) -> int | None:
-    """The last revision that was left when ``revision`` was lost; None if it was not lost. ``row``:
-    ``LOST``."""
+    """Looks up ``revision`` in the row ``LOST``. Returns the last surviving revision before its gap, or None
+    if it was not lost."""
     for at in range(0, len(row), 16):
         last = int(U64.unpack_from(row, at)[0])
         if last < revision < U64.unpack_from(row, at + 8)[0]:
@@ -139,7 +142,7 @@ def lost(row: bytes, revision: int) -> int | None:
 
 
 def lost_text(revision: int, last: int) -> str:
-    """Says that a revision was lost."""
+    """Returns the error message for a revision that was lost."""
     return (
         f"revision {revision} was lost when the cluster was restored from a backup, or recovered: what is"
         f" left ended at {last}; read everything anew"
@@ -147,17 +150,17 @@ def lost_text(revision: int, last: int) -> str:
 
 
 def revision_of(row: bytes) -> int:
-    """The revision at which the row was written."""
+    """Returns the revision at which the row was written."""
     return int(U64.unpack_from(row)[0])
 
 
 def lease_of(row: bytes) -> bytes:
-    """The entry's lease, 8 bytes."""
+    """Returns the id of the entry's lease, 8 bytes."""
     return row[-8:]
 
 
 def content(view: View, row: bytes) -> bytes:
-    """The entry's head and its value."""
+    """Reads the entry's head and value from the event that set it."""
     found = view.event(row[:EVENT_ID_BYTES])
     if found is None:
         raise InvariantViolation("an entry without the event that set it")
@@ -165,7 +168,7 @@ def content(view: View, row: bytes) -> bytes:
 
 
 def value_of(view: View, row: bytes) -> bytes:
-    """The entry's value."""
+    """Returns the entry's value, without the head."""
     return content(view, row)[len(row) - EVENT_ID_BYTES :]
 
 
@@ -186,9 +189,9 @@ def between(
     reverse: bool = False,
     passing: Passing | None = None,
 ) -> Iterator[Row]:
-    """Iterates over the entries from ``start`` to before ``end`` (empty: to the last) at a revision (0: now),
-    in order or reversed. Without ``passing``, there is a key with an empty row now and then, after
-    ``MARK_ROWS`` rows that do not count: see :class:`Bounded`."""
+    """Iterates over the entries with ``start <= key < end`` at ``revision`` (0: now), in order or reversed.
+    An empty ``end`` is open. Without ``passing``, it also yields a key with an empty row after every
+    ``MARK_ROWS`` skipped rows, so that :class:`Bounded` can stop there."""
     now = _held(view, start, end, revision, reverse, passing)
     if not revision:
         return now
@@ -197,17 +200,17 @@ def between(
 
 
 class Bounded:
-    """Iterates like :func:`between`, but ends early when too many rows do not count."""
+    """Wraps the iterator of :func:`between`, and ends it early if it skips too many rows."""
 
     __slots__ = ("_rows", "reached")
 
     def __init__(self, rows: Iterator[Row]) -> None:
         self._rows: Final = rows
         self.reached = b""
-        """The last key that was passed, if it ended early."""
+        """The last key that was scanned, if the iteration ended early; otherwise empty."""
 
     def rows(self) -> Iterator[Row]:
-        """The entries."""
+        """Iterates over the entries, and sets ``reached`` if it ends early."""
         left = MARKS_MAX
         last = b""
         for key, row in self._rows:
@@ -225,7 +228,7 @@ class Bounded:
 def _held(
     view: View, start: bytes, end: bytes, revision: int, reverse: bool, passing: Passing | None
 ) -> Iterator[Row]:
-    """The entries that held at a revision and have not changed since."""
+    """Iterates over the rows of ``ENTRIES`` that are visible at ``revision``."""
     removals = _removals(view)
     passed = 0
     for key, row in view.view(ENTRIES).scan(start, end or None, reverse=reverse):
@@ -242,7 +245,7 @@ def _held(
 def _former(
     view: View, start: bytes, end: bytes, revision: int, reverse: bool, passing: Passing | None = None
 ) -> Iterator[Row]:
-    """The entries that held at a revision and have changed since."""
+    """Iterates over the rows of ``VERSIONS`` that are visible at ``revision``."""
     first, last = _escaped(start), _escaped(end) if end else None
     passed = 0
     while last is None or first < last:
@@ -266,7 +269,7 @@ def _former(
                 yield _key_at(place), b""
         else:
             return
-        # The key has many versions, so go on behind them.
+        # The key has many versions, so seek to the right one and skip the others.
         held = None if is_found else _version(view, place, revision)
         if held is not None:
             yield _key_at(place), held
@@ -277,7 +280,7 @@ def _former(
 
 
 def _version(view: View, place: bytes, revision: int) -> bytes | None:
-    """The row that held at a revision, of a key that has changed since."""
+    """Returns the row of ``VERSIONS`` for ``place`` that is visible at ``revision``, or None."""
     for _, version in view.view(VERSIONS).scan(place, place + U64.pack(revision + 1), reverse=True):
         return version[8:] if revision < revision_of(version) else None
     return None
@@ -292,19 +295,20 @@ def _escaped(key: bytes) -> bytes:
 
 
 def _place(key: bytes) -> bytes:
-    """The key in a form that something can follow without changing the order of keys."""
+    """Escapes and terminates a key, so that a revision can be appended without changing the order of keys."""
     return _escaped(key) + b"\x00\x00"
 
 
 def _removals(view: View) -> list[_Removal]:
-    """The removals whose entries may still be there, in their order."""
+    """Returns the range deletions whose rows are not cleaned up yet, oldest first."""
     row = view.view(META).get(_REMOVALS)
     return [] if row is None else _decode_removals(row)
 
 
 @lru_cache(maxsize=1)
 def _decode_removals(row: bytes) -> list[_Removal]:
-    """Each step of a transaction needs the same list. Do not change it."""
+    """Decodes the row ``_REMOVALS``. The list is cached, since each step of a transaction needs it: do not
+    change it."""
     removals: list[_Removal] = []
     at = 0
     while at < len(row):
@@ -327,7 +331,7 @@ def _set_removals(ctx: Context, removals: list[_Removal]) -> None:
 
 
 def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
-    """The revision at which the entry was removed with a range; 0: it was not."""
+    """Returns the revision of the first removal that covers the entry, or 0 if none does."""
     for removal in removals:
         if (
             row[:EVENT_ID_BYTES] < removal.event_id
@@ -339,7 +343,7 @@ def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
 
 
 def _holds(removals: list[_Removal], key: bytes, row: bytes, revision: int) -> bool:
-    """Whether the entry was not removed with a range until ``revision`` (0: now)."""
+    """Returns whether no removal had deleted the entry by ``revision`` (0: now)."""
     if not removals:
         return True
     ended = _ended(removals, key, row)
@@ -347,7 +351,8 @@ def _holds(removals: list[_Removal], key: bytes, row: bytes, revision: int) -> b
 
 
 def read_range(data: bytes) -> tuple[bytes, bytes]:
-    """Decodes the start and the end in the event of a removal, behind the head."""
+    """Decodes the start and the end of a range from a ``RANGE_REMOVED`` event. ``data`` is the event's value
+    after the head."""
     middle = U32.size + U32.unpack_from(data)[0]
     return data[U32.size : middle], data[middle:]
 
@@ -358,7 +363,8 @@ def read_range(data: bytes) -> tuple[bytes, bytes]:
 def put(
     ctx: Context, key: bytes, row: bytes | None, head: bytes, value: bytes, kind: int = EventKind.PUT
 ) -> None:
-    """Sets an entry, whose row is ``row`` according to :func:`claim`, and emits an event of ``kind``."""
+    """Sets an entry and emits an event of ``kind``. ``row`` is the entry's previous row, from
+    :func:`claim`."""
     previous = b"" if row is None else row[:EVENT_ID_BYTES]
     event_id = ctx.emit(kind, key, head + value, previous=previous, kept=True)
     if row is not None:
@@ -377,8 +383,8 @@ def delete(ctx: Context, key: bytes, row: bytes, kind: int = EventKind.REMOVED, 
 
 
 def delete_between(ctx: Context, start: bytes, end: bytes, passing: Passing, head: bytes) -> bool:
-    """Removes the entries from ``start`` to before ``end``, at once if they are many. Returns whether there
-    were any. ``head`` is that of the event then. Raises :class:`Busy`."""
+    """Deletes the entries with ``start <= key < end``, and returns whether there were any. If they are many,
+    it stores a removal, whose event gets ``head``. Raises :class:`Busy`."""
     few = list(islice(between(ctx, start, end, passing=passing), SINGLE_REMOVALS_MAX + 1))
     if len(few) <= SINGLE_REMOVALS_MAX:
         for key, row in few:
@@ -400,13 +406,13 @@ def delete_at_once(ctx: Context, start: bytes, end: bytes, head: bytes, most: in
 
 
 def cleaning(view: View) -> int:
-    """Returns the number of removed ranges whose entries are still there."""
+    """Returns the number of removals whose rows are not cleaned up yet."""
     return len(_removals(view))
 
 
 def claim(ctx: Context, key: bytes) -> bytes | None:
-    """Like :func:`find`, for a command that changes the entry: moves its row away if it was removed with a
-    range."""
+    """Returns the row of an entry that a command will change, or None. If a removal covers the row, this
+    cleans it up first."""
     row = ctx.table(ENTRIES).get(key)
     if row is not None:
         ended = _ended(_removals(ctx), key, row)
@@ -418,8 +424,9 @@ def claim(ctx: Context, key: bytes) -> bytes | None:
 
 
 def _end(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bool) -> None:
-    """Keeps the row of an entry that ended at ``revision``, if a client can still read that revision.
-    ``is_replaced``: an event names its value as replaced, so the value goes with the history."""
+    """Moves the row of an entry that ended at ``revision`` to ``VERSIONS``, unless no client can read it any
+    more. The caller deletes or overwrites it in ``ENTRIES``. ``is_replaced``: an event names the value as
+    ``previous``, so the history releases it."""
     lease = lease_of(row)
     if lease != _NO_LEASE:
         ctx.table(ATTACHED).delete(lease + key)
@@ -438,8 +445,8 @@ def _end(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bo
 
 
 def compact(ctx: Context, revision: int, *, keeps_events: bool = False) -> None:
-    """Removes what the entries were before ``revision``, in slices, and the events up to that revision.
-    ``keeps_events``: its own events stay, without the values that they replaced."""
+    """Removes, in slices, the versions that ended by ``revision`` and the events up to it. With
+    ``keeps_events``, the events of that revision itself stay, without the values that they replaced."""
     if revision > compacted(ctx):
         ctx.table(META).put(_COMPACTED, U64.pack(revision))
         ctx.forget(revision, keeps_last=keeps_events)
@@ -447,7 +454,8 @@ def compact(ctx: Context, revision: int, *, keeps_events: bool = False) -> None:
 
 
 def keep(ctx: Context, keep_ms: int) -> None:
-    """Compacts by itself whatever is older than ``keep_ms``; 0: nothing."""
+    """Sets the retention period: versions older than ``keep_ms`` are compacted automatically. 0 turns that
+    off."""
     meta = ctx.table(META)
     if not keep_ms:
         meta.delete(_KEEP)
@@ -458,7 +466,7 @@ def keep(ctx: Context, keep_ms: int) -> None:
 
 
 def kept_ms(view: View) -> int:
-    """How long versions are kept; 0: until a compaction is asked for."""
+    """Returns the retention period in ms, or 0 if versions stay until a client compacts them."""
     return int(U64.unpack(view.view(META).get(_KEEP) or bytes(8))[0])
 
 
@@ -468,8 +476,8 @@ def _arm_mark(ctx: Context) -> None:
 
 
 def _mark(ctx: Context) -> None:
-    """Notes time and revision, and compacts up to the last mark that is old enough. Goes on as long as there
-    are versions."""
+    """Records the current log time and revision in ``MARKS``, and compacts up to the newest mark that is
+    older than the retention period. Arms its timer again while uncompacted versions remain."""
     ctx.table(META).delete(_MARKING)
     keep_ms, marks = kept_ms(ctx), ctx.table(MARKS)
     marks.put(U64.pack(ctx.log_time_ms), U64.pack(ctx.revision))
@@ -483,7 +491,7 @@ def _mark(ctx: Context) -> None:
 
 
 def timer(ctx: Context, payload: bytes) -> bool:
-    """Handles a timer armed here. Returns False if it is another one."""
+    """Handles a timer that this module armed. Returns False for any other timer."""
     kind = payload[:1]
     if kind == _COMPACT:
         _remove_versions(ctx)
@@ -512,7 +520,7 @@ def _remove_versions(ctx: Context) -> None:
 
 
 def _remove_range(ctx: Context, event_id: bytes) -> None:
-    """Moves a slice of the entries that a removal ended."""
+    """Cleans up a slice of the rows that a removal covers, and drops the removal when it is done."""
     removals = _removals(ctx)
     found: list[tuple[bytes, bytes, int]] = []
     left: list[_Removal] = []
