@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from types import TracebackType
+from types import FunctionType, TracebackType
 from typing import Any, ClassVar, Final, NoReturn, Protocol, TypeVar
 
 import anyio
@@ -274,12 +274,20 @@ class Taking:
 
     _kinds: ClassVar[list[type]] = []
     _observers: ClassVar[list[Callable[[type], object]]] = []
+    _originals: ClassVar[set[FunctionType]] = set()
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         Taking._kinds.append(cls)
+        Taking._originals.update(one for one in vars(cls).values() if type(one) is FunctionType)
         for observer in Taking._observers:
             observer(cls)
+
+
+def is_original(method: object) -> bool:
+    """Whether a subclass of :class:`Taking` was defined with this function. False for a replacement, even if
+    it copies the original's name or is a proxy that compares equal to it."""
+    return type(method) is FunctionType and method in Taking._originals
 
 
 def announce_kinds(observer: Callable[[type], object]) -> None:

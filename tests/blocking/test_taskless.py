@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import wraps
 
@@ -10,6 +12,7 @@ import trio
 
 import quorate.blocking
 from quorate.router.blocking.taskless import PLAIN
+from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -120,3 +123,23 @@ def test_a_replaced_method_may_use_trio(client, monkeypatch):
 
     monkeypatch.setattr(quorate.Map, "get", delayed)
     assert client.map("replaced").get("k", 1, timeout=GUARD_S) == 1
+
+
+def test_a_method_that_was_replaced_before_the_blocking_client_was_imported_may_use_trio(node):
+    program = """
+import functools, sys, trio, quorate
+get = quorate.Map.get
+
+@functools.wraps(get)
+async def delayed(*arguments, **options):
+    await trio.lowlevel.checkpoint()
+    return await get(*arguments, **options)
+
+quorate.Map.get = delayed
+assert "quorate.router.blocking.taskless" not in sys.modules
+import quorate.blocking
+with quorate.blocking.connect() as client:
+    assert client.map("replaced early").get("k", 1) == 1
+"""
+    env = environment(QUORATE_URL=node.url)
+    subprocess.run([sys.executable, "-c", program], env=env, timeout=GUARD_S, check=True)
