@@ -19,9 +19,7 @@ token outside the cluster, and :meth:`Fence.check` in a transaction.
 
 from __future__ import annotations
 
-import sys
 from contextlib import suppress
-from inspect import CO_COROUTINE
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, NamedTuple, Self, TypeVar
 
@@ -34,6 +32,7 @@ from quorate.primitives.handles.handle import Cancellable, ClientPort, Lease, Le
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.runtime.checks import UnsupportedRuntime
+from quorate.primitives.runtime.frames import calling_frame, is_coroutine
 from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.together import split_name
 
@@ -457,10 +456,10 @@ class Acquirer(Taking, Generic[H]):
 
     async def __aenter__(self) -> H:
         """Acquires the lock for a block; see :meth:`acquire`."""
-        frame = sys._getframe(1)
+        frame = calling_frame()
         entry: Entry[H] = Entry(frame, current_callers()[-1])
         grant = await self.acquire()
-        if entry.is_statement and frame.f_code.co_flags & CO_COROUTINE:
+        if entry.is_statement and is_coroutine(frame):
             grant._begin_block(statement_scope(grant._port, grant))  # Saves the search for its origin.
         else:
             await grant.__aenter__()
@@ -471,7 +470,7 @@ class Acquirer(Taking, Generic[H]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
-        frame = sys._getframe(1)
+        frame = calling_frame()
         grant = self._blocks.leave_sole(frame) or self._blocks.leave(frame, current_callers()[-1])
         return await grant.__aexit__(kind, error, trace)
 

@@ -18,8 +18,9 @@ from __future__ import annotations
 
 import gc
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack
+from functools import partial
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from opcode import opname
 from types import FrameType
@@ -47,6 +48,14 @@ _METHODS: Final = frozenset(("__enter__", "__aenter__", "__exit__", "__aexit__")
 _WRAPPING: Final = _METHODS | {"enter_context", "enter_async_context"}
 _SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "trio", "uvloop"))
 """The packages that run tasks and the jobs of thread pools."""
+
+calling_frame: Final[Callable[[], FrameType]] = partial(sys._getframe, 1)
+"""Returns the frame that has called or awaits the running function. A ``partial`` has no frame of its own."""
+
+
+def is_coroutine(frame: FrameType) -> bool:
+    """Whether the frame runs an ``async def`` function that is no generator."""
+    return bool(frame.f_code.co_flags & CO_COROUTINE)
 
 
 def running_trio() -> Any:

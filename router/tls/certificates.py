@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from quorate.primitives.public import publish
+from quorate.primitives.runtime.tls_objects import verified_chain
 from quorate.router.small_files import read_small
 from quorate.router.tls.pem import certificates_in, fault_of_certificate, fault_of_key
 from quorate.router.tls.revoked import Revoked, is_listed, joined, read_revoked
@@ -182,14 +183,6 @@ class Credentials:
         if is_listed(certificate.origin(), self.revoked):
             return True
         return any(is_listed(one, self.revoked) for one in certificate.intermediates)
-
-
-def verified_chain(tls: Any) -> list[bytes]:
-    """The other end's certificate and the CAs above it, up to a trusted one, in DER format."""
-    if hasattr(tls, "get_verified_chain"):  # From Python 3.13 on.
-        return list(tls.get_verified_chain())
-    verified = tls._sslobj.get_verified_chain()
-    return [ssl.PEM_cert_to_DER_cert(raw.public_bytes()) for raw in verified]
 
 
 def _intermediates_of(tls: Any) -> frozenset[Origin]:

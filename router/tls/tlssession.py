@@ -9,8 +9,9 @@ from __future__ import annotations
 import ssl
 from typing import Final
 
+from quorate.primitives.runtime.tls_objects import verified_chain
 from quorate.router.tls import IS_PLAIN, NotTls, TlsFailed
-from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials, explain, verified_chain
+from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials, explain
 from quorate.router.tls.x509 import Certificate
 
 HANDSHAKE_BYTES_MAX: Final = 64 * 1024

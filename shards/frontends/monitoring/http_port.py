@@ -25,6 +25,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
+from quorate.primitives.runtime.tls_objects import ssl_object_of
 from quorate.router.addresses import numeric_address
 from quorate.router.links.network import host_of
 from quorate.router.tls.certificates import explain
@@ -170,7 +171,7 @@ class HttpPort:
         if self._credentials is None:
             return None
         try:
-            objection = self._door.certify(visit, self._credentials.shown(secured._ssl_object))
+            objection = self._door.certify(visit, self._credentials.shown(ssl_object_of(secured)))
         except ValueError as error:
             objection = str(error)
         if objection:

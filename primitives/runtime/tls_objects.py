@@ -1,0 +1,19 @@
+"""Reaches the certificates of a TLS connection where Python and trio have no public way to them."""
+
+from __future__ import annotations
+
+import ssl
+from typing import Any
+
+
+def verified_chain(tls: Any) -> list[bytes]:
+    """The other end's certificate and the CAs above it, up to a trusted one, in DER format."""
+    if hasattr(tls, "get_verified_chain"):  # From Python 3.13 on.
+        return list(tls.get_verified_chain())
+    verified = tls._sslobj.get_verified_chain()
+    return [ssl.PEM_cert_to_DER_cert(raw.public_bytes()) for raw in verified]
+
+
+def ssl_object_of(stream: Any) -> Any:
+    """The ``ssl.SSLObject`` of a ``trio.SSLStream``, which does not pass on ``get_verified_chain``."""
+    return stream._ssl_object
