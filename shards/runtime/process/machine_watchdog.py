@@ -168,6 +168,12 @@ class _Watchdog:
 
 
 def _unshielded(call: Call, function: Callable[[], Any]) -> Any:
+    """Calls ``function`` below a frame whose file name is the advice for stopping it.
+
+    No plainer way prints the advice while C code keeps the interpreter's lock: no thread and no signal
+    handler of Python runs then, and ``faulthandler`` takes no text. Logging before each call would flood the
+    log. ``replace`` is a documented method, and quicker than compiling the line under each name.
+    """
     code = _CALLING.replace(co_filename=f"<{_advice(call)}>")
     try:
         call.is_shielded = False
