@@ -19,7 +19,9 @@ from quorate.router.client.client import Client
 def can_await(thread: threading.Thread, plain_fixtures: Collection[str]) -> bool:
     """Whether the caller runs on the event loop of the test's ``thread``, and outside its plain fixtures."""
     if threading.current_thread() is thread:
-        with suppress(RuntimeError):  # pytest-trio runs plain fixtures in tasks that it names after them.
+        # pytest-trio runs plain fixtures in tasks that it names after them. It does not promise these names,
+        # so `tests/testing/test_either.py` fails if they change.
+        with suppress(RuntimeError):
             task = trio.lowlevel.current_task()
             return all(task.name != f"<fixture {name!r}>" for name in plain_fixtures)
         with suppress(RuntimeError):
