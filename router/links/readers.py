@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import select
 import selectors
 from collections.abc import Callable
 from typing import Final
@@ -11,9 +10,7 @@ from typing import Final
 import trio
 
 from quorate.router.interrupts import uninterrupted
-from quorate.router.links.poller import Epoll, SelectorEpoll
-
-_EPOLL: Final[Callable[[], Epoll]] = getattr(select, "epoll", SelectorEpoll)
+from quorate.router.links.poller import SYSTEM_EPOLL
 
 
 @uninterrupted
@@ -21,7 +18,7 @@ class Readers:
     """Calls back for readable sockets, while a task is in :meth:`run`."""
 
     def __init__(self) -> None:
-        self._epoll: Final = _EPOLL()
+        self._epoll: Final = SYSTEM_EPOLL()
         self._watching: Final[dict[int, Callable[[], None]]] = {}
         self._process: Final = os.getpid()
 

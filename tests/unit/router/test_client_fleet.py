@@ -59,9 +59,9 @@ async def become_sole(driver, counter):
     return count
 
 
-@pytest.mark.parametrize("epoll", [readers._EPOLL, SelectorEpoll], ids=["system", "portable"])
+@pytest.mark.parametrize("epoll", [readers.SYSTEM_EPOLL, SelectorEpoll], ids=["system", "portable"])
 async def test_clients_are_served_after_older_ones_close(epoll, monkeypatch):
-    monkeypatch.setattr(readers, "_EPOLL", epoll)
+    monkeypatch.setattr(readers, "SYSTEM_EPOLL", epoll)
     async with serving(ModelCluster()) as server, fleet_at(server.url) as (*older, last):
         fleet, shared = current_fleet(), current_fleet().readers()
         for count, member in enumerate(older, 1):
