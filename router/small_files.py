@@ -1,4 +1,7 @@
-"""Reads and decodes small files that users provide, such as certificates and tokens."""
+"""Reads and decodes small files that users provide, such as certificates and tokens.
+
+Also checks that a command can write the file that a user names for its output.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,10 @@ import codecs
 import errno
 import os
 import stat
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 FILE_BYTES_MAX: Final = 16 << 20
 """Most bytes of such a file. The largest are those of CAs with long lists of revoked certificates."""
@@ -72,3 +78,12 @@ def encoding_of(content: bytes) -> str:
 def decode_text(content: bytes, errors: str = "strict") -> str:
     """The text, without a byte order mark. Raises ValueError unless ``errors`` is "replace"."""
     return content.decode(encoding_of(content), errors)
+
+
+def try_to_write(file: Path) -> None:
+    """Raises OSError if a file cannot be written. Changes and creates nothing."""
+    is_there = file.exists()
+    with file.open("ab"):
+        pass
+    if not is_there:
+        file.resolve().unlink()  # The file may have been created behind a link.

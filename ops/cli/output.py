@@ -18,6 +18,7 @@ from quorate.ops.cli.tables import TextTable, numeric, printable, terminal_width
 from quorate.ops.cli.values import show, to_json
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.unreadable import Unreadable
+from quorate.router.small_files import try_to_write
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -133,8 +134,6 @@ def write_one(format: Format, answer: Answer) -> None:
 def check_writable(file: Path, what: str = "the page") -> None:
     """Raises Failure if ``file`` cannot be written. A command calls it before long work; an existing file
     stays as it is."""
-    from quorate.bench.load.runs.results import try_to_write  # which other commands need not load
-
     try:
         try_to_write(file)
     except OSError as error:

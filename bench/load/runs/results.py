@@ -207,15 +207,6 @@ def keep(path: Path, data: bytes) -> None:
         raise OSError(error.errno, error.strerror, str(path)) from error
 
 
-def try_to_write(file: Path) -> None:
-    """Raises OSError if a file cannot be written. Changes and creates nothing."""
-    is_there = file.exists()
-    with file.open("ab"):
-        pass
-    if not is_there:
-        file.resolve().unlink()  # The file may have been created behind a link.
-
-
 def _replace(file: Path, data: bytes) -> None:
     beside = file.with_name(file.name + ".new")
     try:

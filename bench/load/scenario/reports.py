@@ -25,8 +25,9 @@ from quorate.bench.harness.program import Program
 from quorate.bench.load.runs.elements import STYLE, Measured, origin, plots, swatch, table, word_cell
 from quorate.bench.load.runs.machine import describe
 from quorate.bench.load.runs.plots import Panel
-from quorate.bench.load.runs.results import keep, keep_json, try_to_write
+from quorate.bench.load.runs.results import keep, keep_json
 from quorate.bench.load.runs.summary import WIDTH
+from quorate.router.small_files import try_to_write
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
