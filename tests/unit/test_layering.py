@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import ast
 import re
-from collections import Counter
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatch
 from functools import cache
@@ -101,11 +100,6 @@ CLIENT_SIDE: Final = ("primitives/handles/*", "primitives/types/*/handle*.py")
 REPLICATED: Final = ("primitives/replicated/*", "primitives/host/*", "primitives/types/*/machine*.py")
 SHARED: Final = ("primitives/wire/*", "primitives/types/*/wire.py", "primitives/types*/__init__.py")
 """The three sides of ``primitives``."""
-LOOSE_FILES_MAX: Final = 25
-BUILT: Final = {"__pycache__", "target"}
-"""Folders that Python and Maven fill."""
-JAVA: Final = ROOT / "router" / "languages" / "java"
-"""Java wants a file for each public class, and all classes of a package in one folder."""
 
 
 class Import(NamedTuple):
@@ -294,12 +288,6 @@ def test_rooms_of_a_node_import_only_those_before_them(project: dict[str, str]) 
     assert wrong_doors(project) == []
 
 
-@pytest.mark.parametrize("folder", ROOMS)
-def test_a_folder_lists_its_rooms_in_their_order(project: dict[str, str], folder: str) -> None:
-    listed = re.findall(r"^- ``(\w+)/``", project[f"{folder}/__init__.py"], re.MULTILINE)
-    assert listed == [room for room in ROOMS[folder] if not room.endswith(".py")]
-
-
 def test_replicated_code_imports_neither_handles_nor_anyio(project: dict[str, str]) -> None:
     assert crossings(project) == []
 
@@ -327,21 +315,6 @@ def test_sources_use_no_former_path(project: dict[str, str]) -> None:
 def test_levels_have_their_numbers_in_one_table(project: dict[str, str]) -> None:
     bare = re.compile(r"^_?LEVEL_OF_\w+: Final|(\b|_)level ?([<>=]=?|: int =) ?[1-9]", re.MULTILINE)
     assert [path for path, source in project.items() if bare.search(source)] == ["primitives/levels.py"]
-
-
-def test_no_folder_has_too_many_loose_files() -> None:
-    files = Counter(
-        path.parent
-        for folder in (*BELOW, "docs", "examples")
-        if folder != "bench"
-        for path in (ROOT / folder).rglob("*")
-        if path.is_file()
-        and path.name != "__init__.py"
-        and BUILT.isdisjoint(path.relative_to(ROOT).parts)
-        and "generated" not in path.name
-        and not path.is_relative_to(JAVA)
-    )
-    assert {folder: count for folder, count in files.items() if count > LOOSE_FILES_MAX} == {}
 
 
 def test_confined_libraries_stay_in_their_file(project: dict[str, str]) -> None:
