@@ -1,4 +1,4 @@
-"""Workers on any number of computers compress files.
+"""Workers on any number of hosts compress files.
 
     make dev                                               # in another terminal
     .venv/bin/python examples/compress_files.py work /tmp/compressed       # in a third one, and in a fourth
@@ -6,8 +6,8 @@
     .venv/bin/python examples/compress_files.py status
 
 If a worker dies, another one gets its file after the session timeout. So a file may be compressed twice. That
-does no harm, because a worker renames its result when it is complete. A file that fails three times is put
-aside, and ``status`` lists it.
+does no harm, because a worker renames its result when it is complete. A file that fails three times becomes
+a dead letter, and ``status`` lists it.
 """
 
 from __future__ import annotations

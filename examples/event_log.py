@@ -4,8 +4,8 @@
     .venv/bin/python examples/event_log.py follow mailer                 # in a third one
     .venv/bin/python examples/event_log.py record order 17 is paid
 
-The cluster remembers how far ``mailer`` has come. Stop it, record more, and start it again: it gets what it
-missed. Start it on two computers, and the second one takes over when the first one dies. Any other name gets
+The cluster remembers the position of ``mailer``. Stop it, record more, and start it again: it gets what it
+missed. Start it on two hosts, and the second one takes over when the first one dies. Any other name gets
 all events, too. A follower that dies while it handles an event gets that one again.
 """
 

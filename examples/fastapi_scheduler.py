@@ -5,8 +5,8 @@
     .venv/bin/uvicorn --app-dir examples fastapi_scheduler:app --workers 4 --timeout-graceful-shutdown 5
     curl http://127.0.0.1:8000/
 
-There is one scheduler however many workers and computers run the service. If its process dies, another worker
-takes over after the session timeout. If it is stopped, another one takes over at once. Without a time limit,
+There is one scheduler however many workers and hosts run the service. If its process dies, another worker
+takes over after the session timeout. If it is stopped, another one takes over at once. Without the timeout,
 uvicorn would first wait for all open streams, such as server-sent events, and keep the scheduler meanwhile.
 """
 

@@ -1,4 +1,4 @@
-"""A Flask application in which one request at a time, on all workers and computers, makes a report.
+"""A Flask application in which one request at a time, on all workers and hosts, makes a report.
 
     make dev                                     # in another terminal
     .venv/bin/pip install flask gunicorn

@@ -1,11 +1,12 @@
-"""A job that runs on one computer at a time. A fencing token protects its results.
+"""A job that runs on one host at a time. A fencing token protects its results.
 
     make dev                                     # in another terminal
     .venv/bin/python examples/nightly_job.py & .venv/bin/python examples/nightly_job.py
 
 The lock alone is not enough: a process can be paused, lose the lock, wake up, and write before it notices. So
 every write carries the fencing token of the lock, and the store rejects a token lower than the highest it has
-seen. Here the store is a map; it could be a database.
+seen. Here the store is a map; it could be a database. For data in Quorate, a transaction with
+``step(grant.check)`` is simpler: see `accounts.py`.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ async def main(url: str, seconds: float) -> None:
                 done = await publish(results, grant.token, f"by pid {os.getpid()}")
                 print(f"pid {os.getpid()} {'published' if done else 'came too late'}", flush=True)
         except quorate.SessionLost:
-            raise SystemExit("lost the lock during the job; another computer may run it now") from None
+            raise SystemExit("lost the lock during the job; another host may run it now") from None
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 
     make dev                                                 # in another terminal
     .venv/bin/python examples/outbox.py stock 100
-    .venv/bin/python examples/outbox.py ship &               # and more of them, on any computer
+    .venv/bin/python examples/outbox.py ship &               # and more of them, on any host
     .venv/bin/python examples/outbox.py order a1 a2 a3 a1    # the second a1 changes nothing
     .venv/bin/python examples/outbox.py books
 
@@ -11,7 +11,7 @@ transaction. Shipping completes the task and is written into the books, in anoth
 sold twice, and the books agree with the stock at every moment.
 
 No transaction reaches outside the cluster. A worker that calls a carrier and dies before its transaction
-leaves the task to the next one. Give the carrier the order's id, so that it knows the second call.
+leaves the task to the next one. Give the carrier the order's id, so that it detects the second call.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""All computers together begin at most five calls of a service within a second.
+"""A rate limit: all hosts together start at most five calls of a service in any second.
 
     make dev                                     # in another terminal
     .venv/bin/python examples/rate_limit.py & .venv/bin/python examples/rate_limit.py
 
 There are five permits. A call takes one when it begins, and returns it a second later, however long the call
-takes. If a computer dies, its permits are free after the session timeout.
+takes. If a host dies, its permits are free after the session timeout.
 """
 
 from __future__ import annotations

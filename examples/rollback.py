@@ -1,11 +1,11 @@
-"""Changes several settings at once, and goes back to how they were.
+"""Changes several settings at once, and rolls them back.
 
     make dev                                     # in another terminal
     .venv/bin/python examples/rollback.py set host=db-1 port=5432
     .venv/bin/python examples/rollback.py set host=db-2 port=6543
     .venv/bin/python examples/rollback.py back REVISION          # that the first command printed
 
-No program sees a new host with an old port. Each change also sets who made it. If two people go back at the
+No program sees a new host with an old port. Each change also sets who made it. If two people roll back at the
 same time, the second one sees that, and begins again.
 """
 

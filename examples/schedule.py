@@ -1,4 +1,4 @@
-"""A schedule that many computers share. Each job runs once it is due, on one computer at a time.
+"""A schedule that many hosts share. Each job runs once it is due, on one host at a time.
 
     make dev                                                          # in another terminal
     .venv/bin/python examples/schedule.py run & .venv/bin/python examples/schedule.py run &
@@ -6,7 +6,7 @@
     .venv/bin/python examples/schedule.py list
 
 The keys of a sorted map begin with the time, so the jobs that are due come first. A job is removed when it is
-done. If its computer dies before that, another one runs it again, after the session timeout.
+done. If its host dies before that, another one runs it again, after the session timeout.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ async def run(jobs: quorate.SortedMap) -> None:
         async for key, job in jobs.range(end=at(0)):
             grant = await jobs.lock(key).try_acquire()
             if grant is None:
-                continue  # Another computer runs it.
+                continue  # Another host runs it.
             try:
                 async with grant:
-                    if await jobs.contains(key):  # Another computer may have done it just before.
+                    if await jobs.contains(key):  # Another host may have done it just before.
                         print(f"pid {os.getpid()} runs: {job}", flush=True)
                         await asyncio.sleep(0.2)  # the job
                         await jobs.remove(key)
             except quorate.SessionLost:
-                print("was cut off during the job; another computer may run it now", flush=True)
+                print("was cut off during the job; another host may run it now", flush=True)
         await asyncio.sleep(POLL_S)
 
 

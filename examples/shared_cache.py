@@ -3,7 +3,7 @@
     make dev                                     # in another terminal
     .venv/bin/python examples/shared_cache.py march & .venv/bin/python examples/shared_cache.py march
 
-A result expires after a minute. Then one process computes it anew, while the others wait for it.
+A result expires after a minute. Then one process computes it again, while the others wait for it.
 """
 
 from __future__ import annotations

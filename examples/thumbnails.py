@@ -1,13 +1,13 @@
-"""Workers that stop in good order: on SIGTERM they finish the tasks that they have, and take no more.
+"""Workers that stop gracefully: on SIGTERM they finish the tasks that they have, and take no more.
 
     make dev                                                    # in another terminal
-    .venv/bin/python examples/thumbnails.py work &              # and more of them, on any computer
+    .venv/bin/python examples/thumbnails.py work &              # and more of them, on any host
     .venv/bin/python examples/thumbnails.py add cat.png dog.png --priority 5
     .venv/bin/python examples/thumbnails.py status
     kill %1                                                     # as systemd and Kubernetes stop programs
 
 A map has the progress of each task for a day. A task that fails is tried three times, with a longer pause
-each time. Then it is a dead letter, and ``retry`` has it tried again.
+each time. Then it is a dead letter, and ``retry`` queues it again.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
     make dev                                     # in another terminal
     .venv/bin/python examples/worker_pool.py docs/*.md
 
-Each file has a lock, so one worker counts it, also if several computers run the program. If a worker is
+Each file has a lock, so one worker counts it, even if several hosts run the program. If a worker is
 killed, run the program again: it counts only the files that are not in the map yet.
 """
 
