@@ -2,7 +2,7 @@
 
     scheduler.add_jobstore("quorate", url="quorate://n1:7400,n2:7400/shop")
 
-Each run of a job goes to one scheduler. Needs the extra ``quorate[apscheduler]``.
+Each run of a job goes to one scheduler. Needs the extra ``apscheduler``.
 """
 
 from quorate.ops.integrations.extras import needs as _needs

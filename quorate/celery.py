@@ -5,7 +5,7 @@
 
     app = Celery("shop", broker="quorate://n1:7400,n2:7400/shop", backend="quorate://n1:7400,n2:7400/shop")
 
-``celery beat -S quorate`` runs a scheduler of which exactly one sends. Needs the extra ``quorate[celery]``.
+``celery beat -S quorate`` runs a scheduler of which exactly one sends. Needs the extra ``celery``.
 """
 
 from __future__ import annotations

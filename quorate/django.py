@@ -2,7 +2,7 @@
 
     CACHES = {"default": {"BACKEND": "quorate.django.Cache", "LOCATION": "quorate://n1:7400,n2:7400/shop"}}
 
-Needs the extra ``quorate[django]``.
+Needs the extra ``django``.
 """
 
 from quorate.ops.integrations.extras import needs as _needs

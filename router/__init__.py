@@ -7,6 +7,7 @@
 - ``shardmap.py``, ``slots.py``, ``ring.py``: which group and which nodes have a key
 - ``addresses.py``: cluster URLs and other addresses; ``tokens.py``: the credentials of users
 - ``lines.py``: lines on standard output and standard error, from nodes and commands
+- ``extras.py``: how to add an optional dependency
 """
 
 import sys

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from quorate.bench.harness.arguments import say
 from quorate.primitives.errors import QuorateError
+from quorate.router.extras import how_to_add
 from quorate.shards.requirements import require_linux, require_rocksdb
 
 FAILURES: Final = (RuntimeError, QuorateError, OSError)
@@ -61,8 +62,7 @@ def require(name: str, module: str, extra: str) -> None:
     """Exits with one line if ``module`` is missing, which Quorate's ``extra`` installs. A package calls this
     in its ``__init__.py``, which runs before its other modules can fail to import ``module``."""
     if find_spec(module) is None:
-        remedy = f"pip install 'quorate[{extra}]' installs it"
-        raise SystemExit(f"quorate.bench.{name} needs the module {module}; {remedy}")
+        raise SystemExit(f"quorate.bench.{name} needs the module {module}; {how_to_add(extra)}")
 
 
 def end_by_term() -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from quorate.router.extras import how_to_add
+
 
 @contextmanager
 def needs(extra: str, *packages: str) -> Iterator[None]:
@@ -14,5 +16,5 @@ def needs(extra: str, *packages: str) -> Iterator[None]:
     except ModuleNotFoundError as error:
         if error.name not in (extra, *packages):
             raise
-        text = f"quorate.{extra} needs the package {error.name}: pip install 'quorate[{extra}]'"
+        text = f"quorate.{extra} needs the package {error.name}: {how_to_add(extra)}"
         raise ModuleNotFoundError(text, name=error.name) from error

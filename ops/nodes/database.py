@@ -9,6 +9,7 @@ from typing import Annotated, Final
 
 from quorate.ops.cli.exits import Failure, UsageError, reported_as
 from quorate.ops.cli.program import Parameter
+from quorate.router.extras import how_to_add
 
 DatabaseUrl = Annotated[str, Parameter(metavar="URL")]
 Schema = Annotated[str, Parameter(metavar="NAME")]
@@ -31,10 +32,7 @@ def check_url(url: str) -> str:
     except ImportError as error:
         if "psycopg" not in f"{error.name} {error}" and "pq wrapper" not in str(error):
             raise
-        raise Failure(
-            "--database needs the driver for PostgreSQL: install Quorate with its extra, as in "
-            "`pip install '.[postgres]'`"
-        ) from None
+        raise Failure(f"--database needs the driver for PostgreSQL: {how_to_add('postgres')}") from None
     try:
         parse_url(url)
     except BadUrl as error:

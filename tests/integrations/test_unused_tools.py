@@ -42,4 +42,4 @@ class Hiding:
             raise ModuleNotFoundError(name=name)
 sys.meta_path.insert(0, Hiding)
 """
-    assert f"pip install 'quorate[{tool}]'" in python(f"{hide}import quorate.{tool}").stderr
+    assert f"pip install 'ITS-WHEEL-OR-FOLDER[{tool}]'" in python(f"{hide}import quorate.{tool}").stderr

@@ -109,6 +109,6 @@ def test_what_is_missing_is_named_with_the_remedy(subject, tmp_path, monkeypatch
     assert f"has no initdb: set {VARIABLE}" in subject.missing()
     (tmp_path / "initdb").touch()
     monkeypatch.setattr(postgres_subjects, "find_spec", lambda name: None)
-    assert "psycopg is not installed: run `pip install" in subject.missing()
+    assert "psycopg is not installed: install Quorate again" in subject.missing()
     monkeypatch.setattr(postgres_subjects, "programs", lambda: None)
     assert "apt-get install postgresql" in subject.missing()

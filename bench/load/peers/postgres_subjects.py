@@ -20,6 +20,7 @@ from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster, Subject
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.server import MISSING, VARIABLE, Postgres, programs, unprivileged
+from quorate.router.extras import how_to_add
 
 POSTGRES_WORKLOADS: Final = frozenset({"write", "read", "mixed", "counter"})
 CALLERS_MAX: Final = 2048
@@ -148,7 +149,7 @@ def _missing() -> str | None:
     if not (found / "initdb").exists():
         return f"{found} has no initdb: set {VARIABLE} to the folder with PostgreSQL's programs"
     if find_spec("psycopg") is None:
-        return "the Python package psycopg is not installed: run `pip install '.[postgres]'`"
+        return f"the Python package psycopg is not installed: {how_to_add('postgres')}"
     return None
 
 

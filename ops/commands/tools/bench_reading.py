@@ -41,6 +41,7 @@ from quorate.ops.cli.output import (
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.tables import printable
+from quorate.router.extras import how_to_add
 
 NAMED: Final = 3
 """Worse figures that the last line names."""
@@ -159,7 +160,7 @@ def merge_hosts(*runs: Path, output: OutputFile = None) -> int:
     except ValueError as error:
         raise Failure(printable(str(error)), USAGE) from None
     except ModuleNotFoundError:
-        raise Failure("merging needs the package hdrhistogram; install the extra quorate[bench]") from None
+        raise Failure(f"merging needs the package hdrhistogram; {how_to_add('bench')}") from None
     if output is not None:
         if output.exists() and any(output.samefile(file) for file in runs):
             raise UsageError(printable(f"--output {output} is one of the runs; choose another file"))

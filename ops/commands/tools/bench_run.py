@@ -52,6 +52,7 @@ from quorate.ops.cli.signals import handled
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
 from quorate.ops.commands.tools.bench_target import cleaned, reached
+from quorate.router.extras import how_to_add
 from quorate.shards.requirements import require_linux
 
 MOST: Final = {
@@ -195,7 +196,7 @@ def run(
     """
     require_linux("bench run")
     if find_spec(_HISTOGRAMS) is None:
-        raise Failure("quorate bench run needs the package hdrhistogram; install the extra quorate[bench]")
+        raise Failure(f"quorate bench run needs the package hdrhistogram; {how_to_add('bench')}")
     group_counts = tuple(dict.fromkeys(nodes if isinstance(count, str) else count for count in groups))
     _check(
         callers=callers or (),

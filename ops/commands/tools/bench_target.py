@@ -24,6 +24,7 @@ from quorate.ops.cli.signals import handled
 from quorate.ops.cli.tables import printable
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import parse_url
+from quorate.router.extras import how_to_add
 from quorate.router.tls.certificates import Credentials, Tls
 from quorate.router.tokens import TOKEN, TOKEN_FILE
 
@@ -67,7 +68,7 @@ def _etcd(options: CommonOptions) -> RunningCluster:
     if options.token_file is not None:
         raise UsageError("--token-file is for Quorate; for etcd, set ETCDCTL_USER=NAME:PASSWORD")
     if find_spec("aetcd") is None:
-        raise Failure("measuring etcd needs the package aetcd; install the extra quorate[peers]")
+        raise Failure(f"measuring etcd needs the package aetcd; {how_to_add('peers')}")
     from quorate.bench.load.targets import etcd_connections, running_etcd  # They import aetcd.
 
     # As for etcdctl, each address may have a scheme.

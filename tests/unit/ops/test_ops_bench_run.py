@@ -103,7 +103,8 @@ def test_bench_run_names_the_missing_package(run: Ran, monkeypatch: pytest.Monke
     assert run() == (
         1,
         "",
-        "quorate: quorate bench run needs the package hdrhistogram; install the extra quorate[bench]\n",
+        "quorate: quorate bench run needs the package hdrhistogram; install Quorate again with its extra, "
+        "as in pip install 'ITS-WHEEL-OR-FOLDER[bench]'\n",
     )
 
 
