@@ -12,19 +12,20 @@
 #   make lint                         ruff, its check of the format, the manual's links, and mypy for Linux and macOS
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
+#   make client-wheel                 build quorate-client, the clients without the server, in dist/
 #   make test-fast                    those of `make test-all` that run on the compiled wheel; takes ARGS, too
 #   make generated                    regenerate the files that have "generated" in their paths, and copy the version
 #   make docs                         build the manual as a site, in site/
 #   make docs-serve                   the same, and show it at http://127.0.0.1:8000/; PORT=N for another port
-#   make release                      build and check the source archive, the wheel, the jar and the site, in
+#   make release                      build and check the source archive, both wheels, the jar and the site, in
 #                                     dist/release/; needs git and Maven, and downloads packages
 #   make screenshot                   retake docs/images/dashboard.png; needs Chromium
 
 .DELETE_ON_ERROR:
 .SUFFIXES:
-.PHONY: help dev tell-time test test-all test-long wheel fast test-fast lint generated docs docs-serve screenshot \
-	release install install-dev install-test install-docs install-bench install-peers install-peers-fast \
-	install-faults install-browser install-kubernetes install-kubelets lock clean
+.PHONY: help dev tell-time test test-all test-long wheel client-wheel fast test-fast lint generated docs docs-serve \
+	screenshot release install install-dev install-test install-docs install-bench install-peers \
+	install-peers-fast install-faults install-browser install-kubernetes install-kubelets lock clean
 
 # The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that can run a node and
 # was built with optimizations, or else the first that runs and is Python 3.11 or newer.
@@ -49,6 +50,7 @@ PIP_LOCKED = $(BIN)/python -m pip install --quiet --disable-pip-version-check --
 # Twice quiet, since setuptools warns of every editable installation.
 PIP_PROJECT := $(BIN)/python -m pip install --quiet --quiet --disable-pip-version-check --no-index --no-deps \
 	--no-build-isolation --editable .
+PIP_WHEEL := $(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-index --no-deps --no-build-isolation
 UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header \
 	--no-emit-index-url --no-annotate
 
@@ -123,7 +125,12 @@ test-long: $(TESTED) install-docs
 # For production: `pip install` takes it on any Linux with the same version of Python. With PGO=1 gcc compiles it twice,
 # the second time by a profile of the first.
 wheel: $(WHEEL)
-	@ls dist/*.whl
+	@ls dist/quorate-*.whl
+
+client-wheel: install
+	rm -f dist/quorate_client-*.whl
+	$(PIP_WHEEL) --wheel-dir dist ops/deploy/quorate-client/
+	@ls dist/quorate_client-*.whl
 
 # A separate installation, so that .venv keeps running the sources.
 fast: $(FAST)/.installed
@@ -167,13 +174,14 @@ release: install-dev
 	rm -rf $(RELEASE_DIR) router/languages/java/target
 	mvn --quiet --batch-mode --file router/languages/java package
 	$(MAKE) wheel docs
+	$(MAKE) client-wheel
 	mkdir $(RELEASE_DIR)
-	cp dist/quorate-*.whl router/languages/java/target/quorate-*.jar $(RELEASE_DIR)
+	cp dist/quorate*.whl router/languages/java/target/quorate-*.jar $(RELEASE_DIR)
 	git archive --prefix=quorate-$(RELEASE_VERSION)/ --add-file=quorate.egg-info/PKG-INFO \
 		--output=$(RELEASE_DIR)/quorate-$(RELEASE_VERSION).tar.gz HEAD
 	tar --create --gzip --owner=0 --group=0 --file=$(RELEASE_DIR)/quorate-site-$(RELEASE_VERSION).tar.gz site
 	$(BIN)/python -m tests.packaging.release $(RELEASE_DIR)
-	cd $(RELEASE_DIR) && sha256sum quorate-* >SHA256SUMS
+	cd $(RELEASE_DIR) && sha256sum quorate* >SHA256SUMS
 	@ls $(RELEASE_DIR)/*
 
 install: $(VENV)/.installed
@@ -209,8 +217,7 @@ $(VENV)/.installed-docs: requirements/docs.lock $(VENV)/.installed
 $(WHEEL): $(SOURCES) setup.py pyproject.toml | $(VENV)/.installed-dev
 	@test -n "$(COMPILER)" || { echo "make: no C compiler: install gcc, or set CC" >&2; exit 1; }
 	rm -rf build dist
-	QUORATE_COMPILE=1 QUORATE_PGO=$(PGO) $(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-index \
-		--no-deps --no-build-isolation --wheel-dir build .
+	QUORATE_COMPILE=1 QUORATE_PGO=$(PGO) $(PIP_WHEEL) --wheel-dir build .
 	$(BIN)/python -m auditwheel repair --patcher none --wheel-dir dist build/quorate-*.whl
 	@touch $@
 

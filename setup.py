@@ -106,7 +106,8 @@ TRAINING = ["-P", "-m", "quorate.bench.micro", "--repeats", "1", "--count", "200
 
 def packages() -> list[str]:
     """The names of all packages. It needs no links in ``quorate/``, which some archives lack."""
-    inner = find_packages(include=[pattern for folder in FOLDERS for pattern in (folder, f"{folder}.*")])
+    patterns = [pattern for folder in FOLDERS for pattern in (folder, f"{folder}.*")]
+    inner = find_packages(include=patterns, exclude=["ops.generators"])  # They run only in a checkout.
     return ["quorate", *sorted(f"quorate.{name}" for name in inner)]
 
 

@@ -18,9 +18,9 @@ from __future__ import annotations
 
 import sys as _sys
 from importlib import import_module
-from importlib.util import find_spec as _find_spec
 from typing import TYPE_CHECKING, Any, Final
 
+from quorate import _server
 from quorate.primitives.registry import TYPES
 from quorate.primitives.version import VERSION as _VERSION
 
@@ -78,7 +78,9 @@ _WHERE: Final = {
 }
 
 _MODULES: Final = ("blocking", "testing")
-_UNAVAILABLE: Final = () if _find_spec("rocksdict") else (_WHERE["Replica"], _WHERE["embedded"])
+_OF_NODES: Final = (_WHERE["Replica"], _WHERE["embedded"])
+_OF_SERVER: Final = (*_OF_NODES, _WHERE["StartError"])
+_UNAVAILABLE: Final = () if _server.CAN_RUN_NODES else _OF_NODES if _server.HAS_SERVER else _OF_SERVER
 """Modules that cannot be imported. ``import *`` and ``help`` would fail on their names."""
 __all__ = [name for name, module in _WHERE.items() if module not in _UNAVAILABLE]
 
@@ -89,13 +91,15 @@ def __getattr__(name: str) -> Any:
         return import_module(f"quorate.{name}")
     if module is None:
         raise AttributeError(f"module 'quorate' has no attribute {name!r}")
+    if module in _OF_SERVER:
+        _server.require_server(f"quorate.{name}")
     value = getattr(import_module(module), name)
     globals()[name] = value
     return value
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__, *_MODULES})
+    return sorted({*globals(), *__all__, *(_MODULES if _server.HAS_SERVER else ["blocking"])})
 
 
 class _FormerPaths:

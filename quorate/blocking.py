@@ -12,9 +12,9 @@ events and other data are the classes of ``quorate``.
 from __future__ import annotations
 
 from importlib import import_module as _import_module
-from importlib.util import find_spec as _find_spec
 from typing import TYPE_CHECKING, Any, Final
 
+from quorate import _server
 from quorate.router.blocking.client import connect as connect
 from quorate.router.blocking.handles_generated import *  # noqa: F403
 
@@ -32,9 +32,10 @@ _NODES: Final = {
 def __getattr__(name: str) -> Any:
     if name not in _NODES:
         raise AttributeError(f"module 'quorate.blocking' has no attribute {name!r}")
+    _server.require_server(f"quorate.blocking.{name}")
     value = globals()[name] = getattr(_import_module(_NODES[name]), name)
     return value
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *(_NODES if _find_spec("rocksdict") else ())})
+    return sorted({*globals(), *(_NODES if _server.CAN_RUN_NODES else ())})

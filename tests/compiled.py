@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
@@ -32,6 +33,13 @@ def has_interpreted_tests(file: Path) -> bool:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if IS_COMPILED:
+        # The wheel lacks the generators, which some tests import.
+        import_module("quorate.ops").__path__.append(str(_ROOT / "ops"))
+    _choose_files(config)
+
+
+def _choose_files(config: pytest.Config) -> None:
     """Chooses the files that a worker imports, and lets each worker begin with another one. The first import
     compiles a file, which takes most of the time before the first test, and the others find the bytecode."""
     worker: dict[str, Any] | None = getattr(config, "workerinput", None)
@@ -75,6 +83,7 @@ def pytest_collection_finish() -> None:
         file
         for name, file in modules
         if file is not None and name.startswith("quorate.") and not Path(file).is_relative_to(place)
+        if not name.startswith("quorate.ops.generators")
     ]
     if foreign or codec.__file__.endswith(".py"):
         raise pytest.UsageError(f"these are not from the compiled wheel: {foreign or place}")

@@ -3,7 +3,8 @@
     python -m tests.packaging.release FOLDER
 
 The wheel, the source archive and the git URL each go into a new environment. As for a user, pip downloads
-the newest dependencies, not the locked ones. Each installation must run the README's example.
+the newest dependencies, not the locked ones. Each installation must run the README's example. The light
+client is installed likewise, from its wheel and its git URL, and must pass ``light_client.py``.
 """
 
 from __future__ import annotations
@@ -12,6 +13,8 @@ import json
 import sys
 import tarfile
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -19,7 +22,8 @@ from quorate.ops.generators import version
 from quorate.primitives.version import VERSION
 from tests.docs.test_examples import from_page
 from tests.helpers.devprocess import ROOT
-from tests.packaging.outside import call, dev_cluster
+from tests.packaging.light_client import EXTRAS, check_light_client
+from tests.packaging.outside import CLIENT, call, dev_cluster
 
 BUILT = (".so", ".pyc")
 """Only these files may differ between installations."""
@@ -57,13 +61,28 @@ def check_site(path: Path) -> None:
     assert not missing, f"{path} lacks {sorted(missing)}"
 
 
-def check_installation(source: str | Path, core: str) -> dict[Path, bytes]:
-    """Installs from ``source`` and runs the README's example. Returns the files of the package."""
+@contextmanager
+def installed(source: str | Path) -> Iterator[Path]:
+    """Installs from ``source`` into a new environment, and yields the folder of its programs."""
     print(f"installing {source}", flush=True)
     with tempfile.TemporaryDirectory(prefix="quorate-release-") as folder:
         place, programs = Path(folder), Path(folder, "env/bin")
         call(sys.executable, "-m", "venv", "env", cwd=place)
         call(programs / "pip", "install", "--quiet", "--no-compile", source, cwd=place)
+        yield programs
+
+
+def files_of(programs: Path) -> dict[Path, bytes]:
+    """The files of the package ``quorate`` in an environment."""
+    (package,) = programs.parent.glob("lib/python*/site-packages/quorate")
+    files = (path for path in package.rglob("*") if path.is_file() and path.suffix not in BUILT)
+    return {path.relative_to(package): path.read_bytes() for path in files}
+
+
+def check_installation(source: str | Path, core: str) -> dict[Path, bytes]:
+    """Installs from ``source`` and runs the README's example. Returns the files of the package."""
+    with installed(source) as programs:
+        place = programs.parents[1]
         shown = json.loads(call(programs / "quorate", "version", "-w", "json", cwd=place))
         assert (shown["quorate"], shown["core"]) == (VERSION, core), f"{source} installs {shown}"
         package = Path(shown["directory"])
@@ -76,9 +95,18 @@ def check_installation(source: str | Path, core: str) -> dict[Path, bytes]:
             (place / "first.py").write_text(example.text.replace("127.0.0.1:7400", address))
             printed = call(programs / "python", "first.py", cwd=place)
         assert "{'age': 3}" in printed and "fencing token" in printed, f"the example printed {printed!r}"
+        return files_of(programs)
 
-        files = (path for path in package.rglob("*") if path.is_file() and path.suffix not in BUILT)
-        return {path.relative_to(package): path.read_bytes() for path in files}
+
+def check_light_installations(wheel: Path, complete: dict[Path, bytes]) -> None:
+    """Checks that the light client's wheel and git URL work, and have the same sources as ``complete``."""
+    found = []
+    for url in (wheel.as_uri(), f"git+{ROOT.as_uri()}#subdirectory={CLIENT}"):
+        with installed(url) as plain, installed(f"quorate-client[{','.join(EXTRAS)}] @ {url}") as with_extras:
+            check_light_client(plain, with_extras, Path(sys.executable).parent)
+            found.append(files_of(plain))
+    assert found[0] == found[1], "the light client's wheel and git URL install different files"
+    assert found[0].items() < complete.items(), "the light client has other sources than the complete Quorate"
 
 
 def main(folder: Path) -> None:
@@ -93,6 +121,7 @@ def main(folder: Path) -> None:
     for source in (archive, f"git+{ROOT.as_uri()}"):
         different = {path for path, _ in check_installation(source, "interpreted").items() ^ of_wheel.items()}
         assert not different, f"{source} and the wheel differ in {sorted(map(str, different))}"
+    check_light_installations(folder / f"quorate_client-{VERSION}-py3-none-any.whl", of_wheel)
 
 
 if __name__ == "__main__":

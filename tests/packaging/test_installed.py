@@ -5,11 +5,8 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
-from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -17,10 +14,9 @@ import pytest
 
 from tests.compiled import IS_COMPILED
 from tests.helpers.devprocess import ROOT
-from tests.packaging.outside import call, dev_cluster
+from tests.packaging.outside import FOLDERS, build_wheel, call, dev_cluster, install
 
 pytestmark = pytest.mark.cluster
-FOLDERS = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
 EXTRAS = {**dict.fromkeys(("budget", "catchup", "growth", "pressure", "scale"), "bench"), "tasks": "celery"}
 PROGRAM = """\
 import sys
@@ -57,19 +53,7 @@ trio.run(main, sys.argv[1])
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Built from a copy without the links in ``quorate/``, as some archives of the repository lack them."""
-    source = tmp_path_factory.mktemp("source")
-    unwanted = shutil.ignore_patterns("__pycache__")
-    for name in FOLDERS:
-        shutil.copytree(ROOT / name, source / name, symlinks=True, ignore=unwanted)
-    for name in FOLDERS[1:]:
-        (source / "quorate" / name).unlink()
-    for name in ("pyproject.toml", "setup.py", "README.md"):
-        shutil.copy(ROOT / name, source)
-    build = ("-m", "pip", "wheel", "--quiet", "--no-index", "--no-deps", "--no-build-isolation")
-    call(sys.executable, *build, "--wheel-dir", source / "dist", ".", cwd=source)
-    (found,) = (source / "dist").glob("*.whl")
-    return found
+    return build_wheel(tmp_path_factory.mktemp("source"), ".")
 
 
 def compiled_wheel() -> Path:
@@ -78,43 +62,10 @@ def compiled_wheel() -> Path:
     return found
 
 
-def copy_dependencies(packages: Path) -> None:
-    """Copies the locked packages that Quorate needs, with their bytecode, from where these tests run, since
-    `make` has installed them there by the same file. Then pip checks that the wheel needs no others."""
-    lock = (ROOT / "requirements/install.lock").read_text()
-    for name in re.findall(r"^([\w.-]+)==", lock, re.MULTILINE):
-        with suppress(PackageNotFoundError):  # It is for another system.
-            for file in distribution(name).files or ():
-                if ".." not in file.parts:
-                    target = packages / file
-                    target.parent.mkdir(parents=True, exist_ok=True)
-                    shutil.copy2(file.locate(), target)
-
-
 @pytest.fixture(scope="module")
 def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The programs of an environment with nothing but Quorate and what it needs."""
-    if IS_COMPILED:
-        wheel = compiled_wheel()
-    place = tmp_path_factory.mktemp("installed")
-    call(sys.executable, "-m", "venv", "--without-pip", "env", cwd=place)
-    (packages,) = place.glob("env/lib/python*/site-packages")
-    copy_dependencies(packages)
-    call(
-        sys.executable,
-        "-m",
-        "pip",
-        "--python",
-        "env/bin/python",
-        "install",
-        "--quiet",
-        "--disable-pip-version-check",
-        "--no-compile",
-        "--no-index",
-        wheel,
-        cwd=place,
-    )
-    return place / "env/bin"
+    return install(compiled_wheel() if IS_COMPILED else wheel, tmp_path_factory.mktemp("installed"))
 
 
 @pytest.fixture(scope="module")
@@ -145,13 +96,14 @@ def test_the_wheel_has_the_files_of_the_dashboard(wheel: Path) -> None:
     assert wanted <= set(ZipFile(wheel).namelist())
 
 
-def test_the_wheel_has_every_module_in_one_top_level_package(wheel: Path) -> None:
+def test_the_wheel_has_every_module_of_the_product_in_one_top_level_package(wheel: Path) -> None:
     names = ZipFile(wheel).namelist()
     assert {name.split("/")[0].split("-")[0] for name in names} == {"quorate"}
     wanted = {
         "quorate/" + path.relative_to(ROOT).as_posix().removeprefix("quorate/")
         for folder in FOLDERS
         for path in (ROOT / folder).rglob("*.py")
+        if not path.is_relative_to(ROOT / "ops/generators") and not path.is_relative_to(ROOT / "ops/deploy")
     }
     assert {name for name in names if name.endswith(".py")} == wanted
     assert "quorate/py.typed" in names
@@ -195,7 +147,7 @@ def test_each_program_of_the_laboratory_starts_or_names_the_extra_that_it_needs(
 ) -> None:
     command = (installed / "python", "-m", f"quorate.bench.{name}", "--help")
     if name in EXTRAS:
-        with pytest.raises(AssertionError, match=rf"pip install 'quorate\[{EXTRAS[name]}\]'"):
+        with pytest.raises(AssertionError, match=rf"pip install 'ITS-WHEEL-OR-FOLDER\[{EXTRAS[name]}\]'"):
             call(*command, cwd=project)
     else:
         assert "usage" in call(*command, cwd=project)
