@@ -16,6 +16,7 @@ from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import GUARD_S
 from tests.kubernetes.kubelets import HOSTS, PODS_S, Kubelets, until
+from tests.kubernetes.manual import manual
 from tests.kubernetes.servers import Object
 
 CHARTS = "ops/deploy/helm"
@@ -30,12 +31,6 @@ RESTRICTED = {
 }
 """The security context of a container."""
 _numbers = itertools.count()
-
-
-def manual(text: str) -> str:
-    """The manual's first code block that contains ``text``."""
-    blocks = (ROOT / "docs" / "run" / "kubernetes.md").read_text().split("```")[1::2]
-    return next(block for block in blocks if text in block).partition("\n")[2]
 
 
 class Namespace:

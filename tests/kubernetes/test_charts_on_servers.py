@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -16,12 +15,12 @@ from tests.helpers.chart_values import USUAL
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import wait_until
 from tests.kubernetes.control_plane import ControlPlane
+from tests.kubernetes.manual import manual, production_values
 from tests.kubernetes.servers import Object
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 
 CHARTS = ROOT / "ops" / "deploy" / "helm"
-MANUAL = ROOT / "docs" / "run" / "kubernetes.md"
 HOST = "kubernetes.io/hostname"
 PLAIN = {"allowPlaintext": True}
 PROTECTED = {**PLAIN, "protectClaims": True}
@@ -186,8 +185,7 @@ def assert_usual(template: Object) -> None:
 
 def test_helm_does_not_wait_for_the_first_backup_with_the_manuals_values(shop: Shop) -> None:
     """No pod becomes ready without a kubelet, so the cluster has none."""
-    [example] = re.findall(r"(?s)```yaml\n(backup:.*?)```", MANUAL.read_text())
-    values = {**PLAIN, **yaml.safe_load(example), "replicas": 0}
+    values = {**production_values(), "replicas": 0}
     shop.helm(values, "--wait", "--timeout=50s")
     assert shop.get("pvc/shop-backup")["status"]["phase"] == "Bound"
     assert "kind: Job" not in shop.helm(values, "--dry-run=server")
@@ -309,10 +307,9 @@ def test_a_size_that_kubernetes_rewrites_is_no_change(shop: Shop) -> None:
 
 @both
 def test_the_manuals_steps_enlarge_the_claims_and_keep_the_pods(shop: Shop, install: Install) -> None:
-    section = MANUAL.read_text().partition("## Enlarge the volumes")[2]
-    enlarge, orphan = re.findall(r"(?s)```sh\n(.*?)```", section.replace("-n prod", f"-n {shop.namespace}"))[
-        :2
-    ]
+    enlarge, orphan = (
+        manual(text).replace("-n prod", f"-n {shop.namespace}") for text in ("patch pvc", "--cascade=orphan")
+    )
     install(shop, PLAIN)
     shop.placed()
     shop.kubectl("wait", "pvc", "--all", "--for=jsonpath={.status.phase}=Bound")

@@ -38,17 +38,9 @@ from tests.kubernetes.kubelets import (
     pure_wheel,
     until,
 )
+from tests.kubernetes.manual import manual, production_values
 from tests.kubernetes.servers import Object
-from tests.kubernetes.shops import (
-    RESTRICTED,
-    SMALL,
-    ChartShop,
-    ControllerShop,
-    Namespace,
-    Shop,
-    conditions,
-    manual,
-)
+from tests.kubernetes.shops import RESTRICTED, SMALL, ChartShop, ControllerShop, Namespace, Shop, conditions
 from tests.time_limit import allow
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
@@ -280,8 +272,24 @@ def test_the_manuals_steps_replace_a_lost_volume(shop: Shop) -> None:
     assert volume() != before
 
 
-@of_the_chart
-def test_the_manuals_client_pod_works_before_and_after_its_renewal_of_certificates(shop: Shop) -> None:
+def install_as_the_manual_says(namespace: Namespace) -> Shop:
+    """Follows the section "Install". Only the image and the requested resources differ from its values."""
+    shutil.rmtree(namespace.certificates)  # The manual's commands create the CA and the Secret.
+    namespace.kubectl("delete", "secret", "shop-tls")
+    (namespace.folder / "ops").symlink_to(ROOT / "ops")
+    shop = ChartShop(namespace)
+    shop.values = production_values()
+    shop.values["image"] = {"repository": "quorate", "tag": shop.tag}
+    shop.values["resources"] |= SMALL["resources"]
+    (namespace.folder / "shop.yaml").write_text(yaml.safe_dump(shop.values))
+    for step in ("quorate cert ca", "-f shop.yaml --wait", "quorate access on"):
+        namespace.follow(manual(step))
+    return shop
+
+
+def test_the_manuals_production_cluster_serves_a_user_saves_a_backup_and_renews_its_certificates(
+    namespace: Namespace,
+) -> None:
     def serve_the_present_certificate() -> bool:
         tls = ssl.create_default_context(cafile=certificates / "ca.crt")
         tls.load_cert_chain(certificates / "app.crt", certificates / "app.key")
@@ -295,10 +303,17 @@ def test_the_manuals_client_pod_works_before_and_after_its_renewal_of_certificat
                 served.add(connection.getpeercert(binary_form=True))
         return served == {ssl.PEM_cert_to_DER_cert((certificates / "shop.crt").read_text())}
 
-    namespace, certificates = shop.namespace, shop.namespace.certificates
+    allow(2)
+    shop, certificates = install_as_the_manual_says(namespace), namespace.certificates
+    assert sorted(pod["spec"]["nodeName"] for pod in shop.pods().values()) == list(HOSTS)
+    assert json.loads(shop.quorate("access", "show", "-w", "json"))["on"]
+
+    namespace.follow(manual("quorate user set app"))
     (namespace.folder / "client.yaml").write_text(namespace.own(manual("metadata: {name: client}")))
-    commands = manual("apply -f client.yaml")
-    assert namespace.follow(commands).endswith("order 1\n")
+    run_the_client = manual("apply -f client.yaml")
+    assert namespace.follow(run_the_client).endswith("order 1\n")
+    shop.back_up()
+
     before = (certificates / "shop.crt").read_text(), shop.uids(), shop.restarts()
     with shop.in_use():
         namespace.follow(manual("quorate cert client app --force"))
@@ -307,7 +322,7 @@ def test_the_manuals_client_pod_works_before_and_after_its_renewal_of_certificat
     assert (certificates / "shop.crt").read_text() != before[0]
     assert (shop.uids(), shop.restarts()) == before[1:]
     namespace.kubectl("delete", "pod", "client")
-    assert namespace.follow(commands[commands.index("kubectl -n prod apply") :]).endswith("order 2\n")
+    assert namespace.follow(run_the_client).endswith("order 2\n")
 
 
 def test_the_manuals_sidecar_listens_before_its_program_starts(namespace: Namespace) -> None:
@@ -362,7 +377,7 @@ def test_the_manuals_resources_work_after_a_crash_of_the_api_server(namespace: N
     until(lambda: not server.exists())
     until(lambda: namespace.kubelets.attempt("run", "kubectl", "get", "--raw=/readyz").returncode == 0)
 
-    cluster, *others = yaml.safe_load_all(manual("kind: Primitive"))
+    cluster, *others = yaml.safe_load_all(manual("kind: Primitive", "controller"))
     namespace.kubectl("apply", "--dry-run=server", "--warnings-as-errors", "-f-", given=json.dumps(cluster))
     namespace.kubectl("apply", "--warnings-as-errors", "-f-", given=yaml.safe_dump_all(others))
     namespace.apply(

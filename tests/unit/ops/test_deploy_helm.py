@@ -25,6 +25,7 @@ from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.host_processes import Plan
 from quorate.ops.nodes.options import Options
 from tests.helpers.chart_values import USUAL
+from tests.kubernetes.manual import manual, production_values
 
 pytestmark = pytest.mark.long("kubernetes")
 CHARTS = Path(__file__).parents[3] / "ops" / "deploy" / "helm"
@@ -359,6 +360,22 @@ def test_the_chart_renders_to_objects_that_kubernetes_accepts(name: str) -> None
     done = helm("lint", "--strict", values=SETS[name])
     assert done.returncode == 0, done.stdout + done.stderr
     check(render(SETS[name]), "Certificate", "ServiceMonitor")
+
+
+@needs_helm
+def test_the_manuals_production_values_render_with_monitoring() -> None:
+    objects = render(production_values() | yaml.safe_load(manual("serviceMonitor:")))
+    check(objects, "ServiceMonitor")
+    assert {"CronJob", "Job", "ServiceMonitor"} <= {one["kind"] for one in objects}
+
+
+@needs_helm
+def test_the_manuals_production_values_render_on_a_database() -> None:
+    values = production_values() | ON_DATABASE
+    del values["storage"], values["replicas"]
+    objects = render(values)
+    check(objects)
+    assert [one["spec"]["replicas"] for one in objects if one["kind"] == "StatefulSet"] == [2]
 
 
 @needs_helm

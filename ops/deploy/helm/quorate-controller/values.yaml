@@ -1,3 +1,5 @@
+# docs/run/controller.md explains how to install and use the controller.
+
 # Whether one controller looks after the resources of all namespaces. By default it looks after those in the release's
 # own namespace. Do not install both: two controllers would look after the same resources.
 allNamespaces: false

@@ -1,4 +1,4 @@
-# docs/run/kubernetes.md explains how to install, scale, upgrade, back up and restore a cluster.
+# docs/run/kubernetes.md has a complete values file for production, and explains how to operate a cluster.
 
 # The objects are named fullnameOverride, or RELEASE-nameOverride, or by default RELEASE. A cluster cannot be renamed.
 nameOverride: ""
