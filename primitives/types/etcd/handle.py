@@ -1,4 +1,4 @@
-"""Key spaces of etcd's clients, as Python programs call them."""
+"""The handle through which Python programs use the key spaces of the etcd API."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
 
 _ALL: Final = b"\x00"
-"""The first of all keys. As the end of a range: to the last one."""
+"""The lowest possible key. As a range end, it means no upper bound."""
 _SIGNED: Final = struct.Struct(">q")
 
 
@@ -52,7 +52,7 @@ class EtcdResult(NamedTuple):
     """The result of a transaction."""
 
     revision: int
-    """The revision after it."""
+    """The key space's revision after the transaction."""
     held: bool
     """Whether all checks held."""
     results: tuple[Any, ...]
@@ -64,9 +64,9 @@ class EtcdHistory(NamedTuple):
     """The range of revisions of a key space that can be read."""
 
     oldest: int
-    """0: all."""
+    """The oldest revision that can be read; 0 if nothing is compacted."""
     latest: int
-    """The present one."""
+    """The current revision."""
 
 
 class EtcdLease(NamedTuple):
@@ -82,9 +82,9 @@ class Etcd(WatchedHandle):
     """The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and the
     same revisions.
 
-    Nodes that serve etcd's API use the key space of a namespace that is called ``etcd``, as by default here.
-    Its revisions are etcd's: the first change has revision 2, and each call that changes something adds 1.
-    Keys and values that are given as text are encoded as UTF-8.
+    Nodes that serve etcd's API use each namespace's key space with the name ``etcd``, which is also this
+    handle's default name. Its revisions are etcd's: the first change has revision 2, and each call that
+    changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
 
     Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
     a restore from a backup, and if the key space is deleted and created again, the revisions skip far
@@ -149,8 +149,8 @@ class Etcd(WatchedHandle):
         return found[1].entries[0] if found is not None and found[1].entries else None
 
     async def put(self, key: str | bytes, value: str | bytes, *, lease: int = 0) -> int:
-        """Sets the entry and returns its revision. With ``lease``, the id of one, the entry is removed when
-        that ends. Raises CommandRefused if it has ended."""
+        """Sets the entry and returns its revision. With the id of a ``lease``, the entry is removed when that
+        lease ends. Raises CommandRefused if it has already ended."""
         return (await self.transact([], [EtcdPut(_key(key), _bytes(value), _lease(lease))])).revision
 
     async def put_if_absent(self, key: str | bytes, value: str | bytes, *, lease: int = 0) -> bool:
@@ -158,14 +158,14 @@ class Etcd(WatchedHandle):
         return await self.replace(key, value, revision=0, lease=lease)
 
     async def replace(self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0) -> bool:
-        """Sets the entry if ``revision`` is still that of its last change (0: if there is none). Returns
+        """Sets the entry if it was last changed at ``revision`` or, with 0, if there is no entry. Returns
         whether it did."""
         is_same = EtcdCheck(_key(key), EtcdTarget.MOD, EtcdRelation.EQUAL, check_revision(revision))
         return (await self.transact([is_same], [EtcdPut(_key(key), _bytes(value), _lease(lease))])).held
 
     async def remove(self, key: str | bytes, *, revision: int | None = None) -> bool:
-        """Removes the entry if there is one, with ``revision`` only if that is still the one of its last
-        change. Returns whether it did."""
+        """Removes the entry, and returns whether it did. With ``revision``, it does so only if the entry was
+        last changed at that revision."""
         checks = []
         if revision is not None:
             checks = [EtcdCheck(_key(key), EtcdTarget.MOD, EtcdRelation.EQUAL, check_revision(revision))]
@@ -180,12 +180,12 @@ class Etcd(WatchedHandle):
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
 
         Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
-        rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
-        Each result shows the state at its own step, however large it is. Raises CommandRefused with etcd's
-        own text, and TooLarge for a request of more than 1.5 MiB."""
+        rules are etcd's: up to 128 checks and 128 steps in each branch, and no key twice among puts and
+        deletes. Each result shows the state at its own step, however large it is. Raises CommandRefused with
+        etcd's own text, and TooLarge for a request of more than 1.5 MiB."""
         transaction = EtcdTransaction(tuple(checks), tuple(then), tuple(otherwise))
         command, query = partial(self._port.command, self._ref), partial(ask, self._port, self._ref)
-        is_step = self._port.gathering.step is not None  # Then it has only one command.
+        is_step = self._port.gathering.step is not None  # A step of a transaction cannot send more commands.
 
         def reading(attempt: int = 0) -> Reading:
             return Reading(query, None if is_step else command)
@@ -253,8 +253,9 @@ class Etcd(WatchedHandle):
     # --- Leases ---------------------------------------------------------------------------------------
 
     async def grant(self, ttl: int, *, lease: int = 0) -> int:
-        """Creates a lease and returns its id, for entries that are removed when it ends: ``ttl`` seconds
-        after the last :meth:`renew`. ``lease`` chooses the id. Raises CommandRefused if that lease exists."""
+        """Creates a lease and returns its id. The lease ends ``ttl`` seconds after the grant or the last
+        :meth:`renew`, and its entries are then removed. ``lease`` chooses the id. Raises CommandRefused if
+        that lease exists."""
         if ttl < 1:
             raise ValueError(f"ttl is at least 1 second, not {ttl}")
         args = [_lease(lease), check_int64(ttl, "ttl")]
@@ -336,8 +337,8 @@ class Etcd(WatchedHandle):
         first change. Raises Compacted if the history begins later. ``key`` or ``prefix`` limit the events,
         and ``previous`` adds the entries as they were before. ``position`` continues another watch.
 
-        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal, also
-        one by a lease that has ended."""
+        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal,
+        including one at the end of a lease."""
         if revision is not None and position is not None:
             raise ValueError("a watch begins at a position or at a revision, not both")
         after = None if revision is None else check_revision(revision)
@@ -383,7 +384,7 @@ def _revision(revision: int | None) -> int:
 def _bounds(
     start: str | bytes | None, end: str | bytes | None, prefix: str | bytes | None
 ) -> tuple[bytes, bytes]:
-    """A range's first key and its end, as etcd has them."""
+    """Converts bounds or a prefix to etcd's ``key`` and ``range_end``."""
     if prefix is None:
         return _bytes(start or _ALL), _bytes(end or _ALL)
     if start is not None or end is not None:

@@ -1,7 +1,7 @@
-"""Remembers how many entries ranges of an etcd key space had.
+"""Caches the number of entries in ranges of an etcd key space.
 
-Each page of a listing says how many entries are left. To count them each time would cost the square of their
-number. A revision never changes, so the count for a page follows from that for an earlier one.
+Each page of a listing says how many entries are left. Counting them for each page would take quadratic time.
+The state at a revision never changes, so a page's count can be derived from an earlier page's.
 """
 
 from __future__ import annotations
@@ -12,39 +12,45 @@ from typing import Final
 from quorate.primitives.types.etcd.wire import EtcdFlag, EtcdRange
 
 KNOWN_MAX: Final = 64
-"""The ranges that are remembered."""
+"""The number of ranges in the cache."""
 ENTRIES_MIN: Final = 500
-"""Fewer entries are counted again."""
+"""A range with fewer entries is not cached."""
 BOUNDS_BYTES_MAX: Final = 4096
-"""A range with longer bounds is not remembered."""
+"""A range with longer bounds is not cached."""
 _LAST: Final = b"\x00"
 
 
 class Counts:
-    """The rests of the latest listings."""
+    """The sizes of the unread remainders of recent listings."""
 
     __slots__ = ("_known",)
 
     def __init__(self) -> None:
         self._known: Final[deque[tuple[int, bytes, bytes, int]]] = deque(maxlen=KNOWN_MAX)
-        """Revision, key, end and number of entries. The latest is the first."""
+        """The revision, start, end and number of entries of each range, newest first."""
 
     def note_rest(self, asked: EtcdRange, after: bytes, total: int) -> None:
-        """Notes that a range, which names its revision, has ``total`` entries behind the key ``after``."""
+        """Records that ``asked``, which must name its revision, has ``total`` more entries beyond the key
+        ``after``."""
         is_reversed = asked.flags & EtcdFlag.REVERSE
         key, end = (asked.key, after) if is_reversed else (after + b"\x00", asked.range_end)
         if total >= ENTRIES_MIN and len(key) + len(end) <= BOUNDS_BYTES_MAX:
             self._known.appendleft((asked.revision, key, end, total))
 
     def may_know(self, asked: EtcdRange) -> bool:
-        """Whether :meth:`nearest` is likely to know a range, which may be one of the present."""
+        """Returns whether :meth:`nearest` is likely to find a match. If ``asked`` names no revision, this
+        assumes the most recently cached one."""
         if not self._known or not asked.range_end:
             return False
         return self.nearest(asked._replace(revision=asked.revision or self._known[0][0])) is not None
 
     def nearest(self, asked: EtcdRange) -> tuple[int, bytes, bytes, int] | None:
-        """Of a known range that differs from ``asked`` in the bound that a listing moves: its number of
-        entries, start and end of the difference, and 1 if that is to be added or -1 if not."""
+        """Finds a cached range that differs from ``asked`` only in the bound that a listing advances.
+
+        Returns its number of entries, the start and the end of the difference between the two ranges, and a
+        sign: 1 to add the entries of the difference, -1 to subtract them. Returns None if there is no such
+        range.
+        """
         is_reversed = asked.flags & EtcdFlag.REVERSE
         bound = asked.range_end if is_reversed else asked.key
         if is_reversed and bound == _LAST:

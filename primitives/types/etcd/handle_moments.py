@@ -1,9 +1,9 @@
 """Completes the outcome of a transaction of an etcd key space.
 
 The cluster's answer may lack most of a long range, and the entries of a range that was removed at once. Each
-step must show the state of its own moment, which has no revision. But that state is the one of the revision
-before the transaction, with the changes of the earlier steps. So the client reads that revision, and repeats
-these changes on each page.
+step's result must show the state when that step ran, and no revision names that state. But it equals the
+revision before the transaction plus the changes of the earlier steps. So the client reads that revision, and
+replays these changes on each page.
 """
 
 from __future__ import annotations
@@ -33,8 +33,9 @@ from quorate.primitives.types.etcd.wire import (
 
 
 async def completed(transaction: EtcdTransaction, sent: Sent, reading: Callable[[], Reading]) -> EtcdOutcome:
-    """Returns the whole outcome. If that cannot be read although the transaction has changed something,
-    raises OutcomeUnknown: the caller must not repeat it."""
+    """Reads the results that the cluster's answer left out, and returns the complete outcome. If that fails
+    after the transaction has changed something, it raises OutcomeUnknown, so that the caller does not retry
+    it."""
     if not sent.is_bare and _is_whole(transaction, sent.outcome):
         return sent.outcome
     is_changed = has_changed(sent.outcome)
@@ -49,8 +50,8 @@ async def completed(transaction: EtcdTransaction, sent: Sent, reading: Callable[
 
 
 async def read_whole(reading: Reading, wanted: SortedRange) -> tuple[int, EtcdPage]:
-    """Like ``Reading.range``, for a sorted range outside a transaction. A range that fits into one page stays
-    in the order of its keys."""
+    """Reads a sorted range outside a transaction, and returns the current revision and the page. A range that
+    fits into one page is returned in key order, for the caller to sort."""
     pages = Pages(reading, wanted.asked)
     page = await pages.next()
     if not _is_whole(wanted, page):
@@ -70,7 +71,7 @@ def _is_whole(step: Any, result: Any) -> bool:
 
 
 class _Moments:
-    """Goes through the steps that ran, in their order."""
+    """Reconstructs the result of each step that ran, in order."""
 
     __slots__ = ("_before", "_changes", "_is_bare", "_reading", "_revision")
 
@@ -84,7 +85,7 @@ class _Moments:
         """The steps so far that have changed something."""
 
     async def outcome(self, transaction: EtcdTransaction, told: EtcdOutcome) -> EtcdOutcome:
-        """Returns the whole outcome of the next steps."""
+        """Completes ``told``, the cluster's outcome for a transaction or a nested one."""
         ran = zip(transaction.then if told.held else transaction.otherwise, told.results, strict=True)
         return EtcdOutcome(told.held, tuple([await self._result(*one) for one in ran]))
 
@@ -114,8 +115,8 @@ class _Moments:
         return await read_sorted(wanted, self._reading, self._read, self._read)
 
     async def _read(self, asked: EtcdRange, take: Take | None = None) -> EtcdPage:
-        """Reads a range as it is after the steps so far. With ``take``, that gets the entries instead, and
-        the result says nothing."""
+        """Reads a range as it is after the steps so far. With ``take``, it passes the entries to that
+        function instead, and the returned page is meaningless."""
         changes = [] if asked.revision else [step for step in self._changes if _touches(step, asked)]
         if not changes:
             at = asked._replace(revision=asked.revision or self._before)
@@ -155,7 +156,7 @@ class _Moments:
     def _changed(
         self, found: dict[bytes, EtcdEntry | None], changes: list[EtcdPut | EtcdDelete], *, has_values: bool
     ) -> list[EtcdEntry]:
-        """Repeats the changes on some keys. Returns the entries that these have then, in order."""
+        """Replays ``changes`` on the keys in ``found``. Returns the resulting entries in key order."""
         keys = sorted(found)
         for step in changes:
             if isinstance(step, EtcdPut):
@@ -173,14 +174,14 @@ def _end(step: EtcdDelete) -> bytes:
 
 
 def _touches(step: EtcdPut | EtcdDelete, asked: EtcdRange) -> bool:
-    """Whether a step may have changed a key of the range."""
+    """Returns whether a step may have changed a key of the range."""
     if is_within(step.key, asked.key, asked.range_end):
         return True
     return isinstance(step, EtcdDelete) and is_within(asked.key, step.key, step.range_end)
 
 
 def _put(step: EtcdPut, previous: EtcdEntry | None, revision: int) -> EtcdEntry:
-    """The entry that a step has made."""
+    """Returns the entry that results from a put."""
     if previous is None:
         return EtcdEntry(step.key, step.value, revision, revision, version=1, lease=step.lease)
     value = previous.value if step.flags & EtcdFlag.KEEP_VALUE else step.value

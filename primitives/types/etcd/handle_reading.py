@@ -34,20 +34,21 @@ from quorate.primitives.wire.records import U64, Answer
 
 T = TypeVar("T")
 Query = Callable[[int, list[Any], bytes], Awaitable[Answer | None]]
-"""Asks a key space: operation, arguments and body. None: there is no key space."""
+"""Sends a query to a key space, given operation, arguments and body. Returns None if the key space does not
+exist."""
 Command = Callable[[int, list[Any], bytes], Awaitable[Answer]]
-"""The same for a command."""
+"""Sends a command to a key space, given operation, arguments and body."""
 Take = Callable[[Sequence[EtcdEntry]], object]
-"""Gets the entries of a range, page by page."""
+"""A callback that receives the entries of a range, page by page."""
 
 PAGE_ENTRIES: Final = 2000
-"""The most entries that one query returns, so that the node soon turns to other work."""
+"""The maximum number of entries in one answer, so that a query does not block the node for long."""
 HOLD_S: Final = 1.0
-"""How often a long read holds its revision."""
+"""The interval at which a long read renews the hold on its revision."""
 ENTRY_BYTES: Final = 200
-"""The memory of an entry besides its key and value."""
+"""The estimated memory of an entry, without its key and value."""
 ATTEMPTS_MAX: Final = 5
-"""How often a read of the present begins."""
+"""How often a read of the current revision is tried if compactions overtake it."""
 _KEPT: Final = {
     QueryOp.RANGE: QueryOp.RANGE_KEPT,
     QueryOp.COUNT: QueryOp.COUNT_KEPT,
@@ -77,7 +78,7 @@ async def ask(
 async def read_page(
     port: ClientPort, ref: Reference, asked: EtcdRange, read: ReadLevel | None
 ) -> tuple[int, EtcdPage] | None:
-    """Returns the present revision and the first page of a range; None if there is no key space."""
+    """Returns the current revision and the first page of a range, or None if the key space does not exist."""
     answer = await ask(port, ref, QueryOp.RANGE, [], encode_range(asked), read=read)
     if answer is None:
         return None
@@ -85,9 +86,9 @@ async def read_page(
 
 
 class Reading:
-    """One read, which may take many queries. It goes on at a compacted revision as long as the cluster keeps
-    that: see ``machine_revisions.py``. Beyond that, the methods raise Compacted, and set
-    :attr:`is_overtaken`."""
+    """One read, which may take many queries. If its revision is compacted meanwhile, it continues as long as
+    the cluster keeps that revision; see ``machine_revisions.py``. After that, the methods raise Compacted and
+    set :attr:`is_overtaken`."""
 
     __slots__ = (
         "_bytes",
@@ -108,8 +109,9 @@ class Reading:
         counts: Counts | None = None,
         bytes_max: int = 0,
     ) -> None:
-        """``query`` is like :func:`ask`. With ``command``, a long read holds its revision. ``counts`` spares
-        counting the same entries again. Beyond ``bytes_max`` of entries, unless 0, it raises TooLarge."""
+        """``query`` is like :func:`ask`. With ``command``, a long read holds its revision. ``counts`` avoids
+        counting the same entries again. The read raises TooLarge if its entries exceed ``bytes_max``; 0 is no
+        limit."""
         self._query: Final = query
         self._command = command
         self._counts: Final = counts
@@ -118,10 +120,11 @@ class Reading:
         self._held_s = 0.0 if command is None else anyio.current_time()
         self._is_compacted = False
         self.is_overtaken = False
-        """Whether a revision was removed while it was read."""
+        """Whether the revision was removed during the read."""
 
     async def ask(self, op: int, args: list[Any], body: bytes, kept: int = 0) -> Answer | None:
-        """Asks RANGE, COUNT or AT. ``kept``: the query goes on at this revision, which may be compacted."""
+        """Sends a RANGE, COUNT or AT query. ``kept`` is the revision of a read in progress, which may have
+        been compacted since; 0 for a new read."""
         if not kept:
             return await self._query(op, args, body)
         try:
@@ -150,17 +153,17 @@ class Reading:
         self._held_s = anyio.current_time()
 
     def pile_up(self, entries: Sequence[EtcdEntry]) -> None:
-        """Counts entries that stay in memory until the read ends."""
+        """Counts entries that stay in memory until the read ends against its memory limit."""
         if self._bytes_max:
             self.pile_bytes(sum([len(entry.key) + len(entry.value) + ENTRY_BYTES for entry in entries]))
 
     def pile_bytes(self, size: int) -> None:
-        """The same for a number of bytes."""
+        """Counts ``size`` bytes against this read's memory limit."""
         self.check_room(size)
         self._bytes += size
 
     def check_room(self, size: int) -> None:
-        """Raises TooLarge unless the answer can have so many more bytes."""
+        """Raises TooLarge if ``size`` more bytes would exceed this read's memory limit."""
         if 0 < self._bytes_max < self._bytes + size:
             raise TooLarge(f"an answer of more than {self._bytes_max} bytes: read it with a limit")
 
@@ -171,13 +174,14 @@ class Reading:
             take((await pages.next()).entries)
 
     async def range(self, asked: EtcdRange, *, is_kept: bool = False) -> tuple[int, EtcdPage]:
-        """Returns the present revision and all that was asked for. Something follows the page only if the
-        limit has kept it out. ``is_kept``: the first query may meet a compacted revision, too."""
+        """Reads a whole range, up to its limit. Returns the current revision and one page, whose ``after`` is
+        set only if the limit has cut it short. ``is_kept``: even the first query accepts a compacted revision
+        that is still kept."""
         limit, counts = asked.limit, self._counts
         lists_all = not asked.flags & EtcdFlag.COUNT_ONLY and not any(asked[5:])
         counts_later = lists_all and (not limit or (counts is not None and counts.may_know(asked)))
         flags = asked.flags | (EtcdFlag.UNCOUNTED if counts_later else 0)
-        # One entry more tells whether the limit has kept any out.
+        # One extra entry shows whether the limit cuts the range short.
         pages = Pages(self, asked._replace(limit=limit and limit + 1, flags=flags), is_kept=is_kept)
         first = page = await pages.next()
         entries: list[EtcdEntry] = []
@@ -204,7 +208,8 @@ class Reading:
         return pages.present, EtcdPage(tuple(entries), total, True, after)
 
     async def _total(self, asked: EtcdRange) -> int:
-        """The number of entries in a range. Of one that was counted before, it only counts the difference."""
+        """Returns the number of entries in a range. If a similar range is cached, it counts only the
+        difference."""
         known = None if self._counts is None else self._counts.nearest(asked)
         if known is None:
             return await self.count(asked.key, asked.range_end, asked.revision)
@@ -258,8 +263,8 @@ class Pages:
 
 
 async def until_whole(begin: Callable[[int], Reading], read: Callable[[Reading], Awaitable[T]]) -> T:
-    """Makes a read, and begins it again if a compaction overtakes it. ``begin`` gets the number of attempts
-    so far. A read that names its revision then raises Compacted by itself."""
+    """Runs ``read``, and retries it if a compaction overtakes it. ``begin`` creates each attempt's Reading
+    from the number of earlier attempts. A read at an explicit revision raises Compacted in its retry."""
     for attempt in range(ATTEMPTS_MAX):
         reading = begin(attempt)
         try:
@@ -271,7 +276,8 @@ async def until_whole(begin: Callable[[int], Reading], read: Callable[[Reading],
 
 
 def removed_range(event: bytes, flags: int = 0) -> EtcdRange:
-    """The entries that a ``RANGE_REMOVED`` event is about, as they were before. ``event`` is its value."""
+    """Returns the request that reads the entries which a ``RANGE_REMOVED`` event has removed, at the previous
+    revision. ``event`` is the event's value."""
     start, end = read_range(event[HEAD.size :])
     return EtcdRange(start, end or b"\x00", HEAD.unpack_from(event)[0] - 1, flags=flags)
 
@@ -289,7 +295,7 @@ async def read_leases(query: Query) -> list[int]:
 
 
 async def read_lease_keys(query: Query, lease: int) -> list[bytes]:
-    """Returns the keys of the entries that end with a lease, in order."""
+    """Returns the keys of the entries that are attached to a lease, in order."""
     found: list[bytes] = []
     more = True
     while more:
@@ -314,7 +320,7 @@ class EtcdEntries(Paged[EtcdEntry]):
         *,
         is_kept: bool = False,
     ) -> None:
-        """``asked`` None: nothing. ``is_kept`` is as for :meth:`Reading.range`."""
+        """Yields nothing if ``asked`` is None. ``is_kept`` is as for :meth:`Reading.range`."""
         super().__init__()
         reading = Reading(partial(ask, port, ref, read=read))
         self._pages: Final = None if asked is None else Pages(reading, asked, is_kept=is_kept)

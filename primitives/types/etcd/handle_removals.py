@@ -1,7 +1,7 @@
-"""Tells which entries a range had that a transaction has removed at once.
+"""Determines which entries a range deletion has removed.
 
-Its event only has the bounds, so watches list the range at the revision before. But earlier steps of the same
-transaction may have removed some of these entries, and put others.
+The deletion's event has only the bounds, so a watch lists the range at the previous revision. But earlier
+steps of the same transaction may have removed some of these entries, and put others.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class EarlierSteps:
         """The earlier ranges that share keys with the last one."""
 
     def change(self, key: bytes, entry: EtcdEntry | None) -> None:
-        """Notes that a key was put, or removed."""
+        """Records that a key was put or, if ``entry`` is None, removed."""
         self._keys[key] = entry
 
     def remove(self, removed: EtcdRange) -> list[EtcdEntry]:
@@ -43,7 +43,8 @@ class EarlierSteps:
         return sorted(put)
 
     def has_left(self, key: bytes) -> bool:
-        """Whether an entry of the revision before was still there when the last range was removed."""
+        """Returns whether an entry of the previous revision was still unchanged when the latest range was
+        removed."""
         if key in self._keys:
             return False
         return not any(is_within(key, other.key, other.range_end) for other in self._overlapping)

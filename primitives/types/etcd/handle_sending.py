@@ -1,8 +1,9 @@
-"""Sends a transaction to an etcd key space, in a form that the cluster takes.
+"""Sends a transaction to an etcd key space, in a form that fits the cluster's limits.
 
-A command may look at few entries, and its answer must fit into a frame. A transaction that is refused for
-that has changed nothing, and is sent again *bare*: without its reads, which ``handle_moments.py`` makes up
-for. From level 9 on it then has verdicts on its ranges, too: see ``machine_verdicts.py``.
+A command may scan only a limited number of entries, and its answer must fit into a frame. A transaction that
+exceeds these limits is refused and changes nothing. The client then sends it again *bare*, without its reads,
+and ``handle_moments.py`` reads their results afterwards. From feature level 9 on, a bare transaction also
+carries verdicts on its ranges: see ``machine_verdicts.py``.
 """
 
 from __future__ import annotations
@@ -41,9 +42,9 @@ WAIT_S: Final = 60.0
 PAUSE_S: Final = 0.01
 PAUSE_S_MAX: Final = 0.25
 PASSING: Final = (CLEANING, OUTDATED)
-"""The texts with which a key space refuses a transaction for the moment."""
+"""The error texts of temporary refusals, after which the transaction is retried."""
 _RANGES_MAX: Final = 2
-"""A query with more ranges is sent as a large one, which ends them early."""
+"""A read-only transaction with more ranges is sent as a large one, whose lower scan limit ends them early."""
 
 
 class Sent(NamedTuple):
@@ -52,11 +53,12 @@ class Sent(NamedTuple):
     revision: int
     outcome: EtcdOutcome
     is_bare: bool
-    """Whether it lacks all ranges and previous entries."""
+    """Whether the transaction was sent without its reads, so that the outcome lacks all ranges and previous
+    entries."""
 
 
 def _steps(transaction: EtcdTransaction) -> list[Any]:
-    """All steps of both branches, and those within them."""
+    """Returns all steps of both branches, including those of nested transactions."""
     steps = [*transaction.then, *transaction.otherwise]
     return steps + [inner for step in steps if isinstance(step, EtcdTransaction) for inner in _steps(step)]
 
@@ -69,7 +71,7 @@ def _bare(transaction: EtcdTransaction) -> EtcdTransaction:
 def _bare_step(step: Any) -> Any:
     if isinstance(step, EtcdTransaction):
         return _bare(step)
-    if isinstance(step, EtcdRange):  # Its revision may still refuse the transaction.
+    if isinstance(step, EtcdRange):  # A bad revision must still fail the transaction.
         return EtcdRange(step.key, revision=step.revision, flags=EtcdFlag.COUNT_ONLY)
     return step._replace(flags=step.flags & ~EtcdFlag.PREVIOUS)
 
@@ -104,8 +106,9 @@ class Sender:
         query: Query | None = None,
         is_wide: bool = False,
     ) -> None:
-        """``reading`` is as for ``until_whole``. With ``query``, a transaction that only reads is no command.
-        ``is_wide``: the caller limits the steps, and may permit more than etcd does by default."""
+        """``reading`` is as ``begin`` for ``until_whole``. With ``query``, a read-only transaction is sent as
+        a query instead of a command. ``is_wide``: the caller limits the number of steps itself, and may
+        permit more than etcd's default."""
         self._command: Final = command
         self._reading: Final = reading
         self._query: Final = query
@@ -161,7 +164,8 @@ class Sender:
         return answer or await self._command(command, args, body)
 
     async def _judge(self, transaction: EtcdTransaction) -> tuple[int, bytes]:
-        """Returns a revision, and the encoded verdicts at that revision."""
+        """Reads the ranges that need verdicts. Returns the revision that it read, and the encoded
+        verdicts."""
         checks = to_judge(transaction)
 
         async def judge(reading: Reading) -> tuple[int, bytes]:

@@ -1,9 +1,9 @@
-"""Reads the first entries of a range in another order than that of the keys.
+"""Reads the first entries of a range, sorted by version, revision or value.
 
 The cluster lists entries only by key, so the client has to see the whole range. It keeps only the best
-entries so far, so its memory follows the answer:
+entries so far, so its memory is proportional to the answer:
 
-- An order by version or revision reads no values at first, and then those of the entries that have won.
+- An order by version or revision reads no values at first, and then only those of the selected entries.
 - An order by value has to keep values that the answer may lack. If they exceed a budget, the client takes the
   best ones that fit, and reads the range again for the next ones.
 """
@@ -27,18 +27,21 @@ from quorate.primitives.types.etcd.wire import (
 )
 
 VALUE_BYTES_MAX: Final = 64 << 20
-"""The values that one pass keeps, unless the answer has more already."""
+"""The budget for the values that one pass keeps. It grows to the size of the values already in the answer."""
 SINGLE_READS_MAX: Final = 64
-"""The values of so many entries are read one by one. For more, it is faster to read the range again."""
+"""The values of up to this many entries are read one by one. For more, it is faster to read the range
+again."""
 
 Read = Callable[[EtcdRange], Awaitable[EtcdPage]]
 Scan = Callable[[EtcdRange, Take], Awaitable[object]]
 _Rank = tuple[Any, int, EtcdEntry]
-"""Greater for an entry that comes earlier. The number puts equal entries in the order of their keys."""
+"""An entry's sort key: an entry that comes earlier has a greater rank. The number breaks ties by key
+order."""
 
 
 class SortedRange(NamedTuple):
-    """A range of which the answer has less than the order needs. It can be a step of a transaction."""
+    """A range to sort, whose answer omits entries or values that the sorting needs. It can be a step of a
+    transaction."""
 
     asked: EtcdRange
     """The entries to choose from."""
@@ -46,12 +49,12 @@ class SortedRange(NamedTuple):
     """An :class:`EtcdTarget` other than LEASE."""
     is_descending: bool
     limit: int
-    """The most entries in the answer; 0: all."""
+    """The maximum number of entries in the answer; 0: all."""
     has_values: bool
 
 
 def unsorted(transaction: EtcdTransaction) -> EtcdTransaction:
-    """The transaction as the cluster takes it, with a plain range for each sorted one."""
+    """Returns the transaction to send to the cluster, with a plain range in place of each sorted one."""
     checks, then, otherwise = transaction
     return EtcdTransaction(checks, tuple(map(_unsorted, then)), tuple(map(_unsorted, otherwise)))
 
@@ -75,7 +78,8 @@ class _Best:
     def __init__(
         self, wanted: SortedRange, reading: Reading, behind: _Rank | None, count_max: int, bytes_max: int
     ) -> None:
-        """``behind``: the last entry of the earlier passes. ``count_max`` 0: any number."""
+        """``behind`` is the rank of the last entry that earlier passes selected. A ``count_max`` of 0 is no
+        limit."""
         self._wanted: Final = wanted
         self._reading: Final = reading
         self._behind: Final = behind
@@ -84,7 +88,7 @@ class _Best:
         self._heap: Final[list[_Rank]] = []
         self._seen = self._key_bytes = self._value_bytes = 0
         self.dropped: _Rank | None = None
-        """The best entry that has found no room. Keeping a worse one would leave a gap."""
+        """The rank of the best entry that did not fit. Keeping a worse one would leave a gap."""
 
     def _order(self, entry: EtcdEntry) -> Any:
         target, is_descending = self._wanted.target, self._wanted.is_descending
@@ -97,11 +101,11 @@ class _Best:
         return number if is_descending else -number
 
     def take(self, entries: Sequence[EtcdEntry]) -> None:
-        """Considers the next entries. Raises TooLarge if the keys alone are too much for an answer."""
+        """Considers the next entries. Raises TooLarge if their keys alone exceed the read's memory limit."""
         heap = self._heap
         for entry in entries:
             self._seen += 1
-            # The order has the value, or needs none.
+            # Drop the entry's value: the sort key holds it, or the order does not need it.
             rank = self._order(entry), -self._seen, entry._replace(value=b"") if entry.value else entry
             if (self._behind and rank >= self._behind) or (self.dropped and rank < self.dropped):
                 continue
@@ -118,7 +122,7 @@ class _Best:
             self._value_bytes += sign * len(rank[0])
 
     async def ordered(self) -> tuple[list[EtcdEntry], _Rank | None]:
-        """Gives up the entries, the best one first. Also returns the rank of the last one."""
+        """Empties the heap. Returns its entries, best first, and the rank of the last one."""
         heap, entries = self._heap, []
         last = heap[0] if heap else None
         has_values = self._wanted.has_values and self._wanted.target == EtcdTarget.VALUE
@@ -131,7 +135,8 @@ class _Best:
 
 
 async def read_sorted(wanted: SortedRange, reading: Reading, read: Read, scan: Scan) -> EtcdPage:
-    """Returns the answer in its order. ``read`` and ``scan`` must show the same state each time."""
+    """Reads a sorted range, and returns its entries in the requested order. ``read`` and ``scan`` must show
+    the same state each time."""
     asked, limit = wanted.asked, wanted.limit
     is_by_value = wanted.target == EtcdTarget.VALUE
     listed = asked._replace(flags=0 if is_by_value else EtcdFlag.KEYS_ONLY)

@@ -38,7 +38,7 @@ _KINDS: Final = {
 
 
 def _entry(data: bytes) -> EtcdEntry | None:
-    """The entry that an event has; None for a removal."""
+    """Decodes the entry in an event. Returns None for a removal."""
     entry = decode_entries(data)[0]
     return entry if entry.version else None
 
@@ -47,7 +47,7 @@ EVENTS: Final = EventShape(value=_entry, key=bytes)
 
 
 def _whole(key: bytes, content: bytes) -> bytes:
-    """Encodes an entry from its key and from what an event has: ``HEAD`` and value."""
+    """Encodes an entry from its key and an event's content, which is ``HEAD`` and the value."""
     value = content[HEAD.size :]
     return b"".join((content[: HEAD.size], U32.pack(len(key)), key, U32.pack(len(value)), value))
 
@@ -80,14 +80,15 @@ class EtcdChanges:
         self._revision: Final = revision
         self._previous: Final[bool] = options["previous"]
         self._oldest = 0
-        """The oldest revision when the watch began. As in etcd, its events have no previous entries."""
+        """The oldest readable revision, if the watch begins with it; otherwise 0. As in etcd, its events have
+        no previous entries."""
         self._is_prefix: Final = options["key"] is None
         self._filter: Final[bytes] = (options["prefix"] if self._is_prefix else options["key"]) or b""
         self._ready: Final[deque[StreamEvent]] = deque()
         self._earlier = EarlierSteps()
         self._removed: StreamEvent | None = None
-        """A range that was removed, and whose keys are still to be read."""
-        if len(self._filter) > KEY_BYTES_MAX:  # Nodes take no longer filters: see :meth:`_wants`.
+        """The event of a range deletion whose keys are still to be read."""
+        if len(self._filter) > KEY_BYTES_MAX:  # Nodes refuse longer filters; _wants() checks the rest.
             options = {**options, "key": None, "prefix": self._filter[:KEY_BYTES_MAX]}
         self._options: Final = options
         self._stream: WatchPort = port.watch(ref, **options)
@@ -161,7 +162,7 @@ class EtcdChanges:
         return key.startswith(self._filter) if self._is_prefix else key == self._filter
 
     def _watched(self, removed: EtcdRange) -> EtcdRange | None:
-        """The part of a range that is watched; None if there is none."""
+        """Returns the watched part of a removed range, or None if there is none."""
         start, end = max(removed.key, self._filter), removed.range_end
         if not self._wants(start) or len(start) > ETCD_KEY_BYTES_MAX or b"\x00" != end <= start:
             return None
@@ -182,7 +183,7 @@ class EtcdChanges:
         found: list[StreamEvent] = []
         entries = EtcdEntries(self._port, self._ref, self._watched(asked), is_kept=True)
         listed = [entry async for entry in entries]
-        put = self._earlier.remove(asked)  # Not before the last wait: a cancelled call is repeated.
+        put = self._earlier.remove(asked)  # Only after the last await: a cancelled call is repeated.
         for entry in merge((entry for entry in listed if self._earlier.has_left(entry.key)), put):
             key = entry.key
             old = None

@@ -1,8 +1,9 @@
-"""The replicated half of etcd key spaces: what etcd's API needs, with the revisions that etcd would have.
+"""The replicated half of etcd key spaces: the operations behind the etcd API, with the revisions that etcd
+would assign.
 
-``replicated/versions.py`` has the entries and what they were at earlier revisions, ``machine_revisions.py``
-counts the revisions as etcd does, ``machine_transactions.py`` runs the steps of requests, and
-``machine_leases.py`` has the leases. ``wire.py`` encodes what clients send and get.
+``replicated/versions.py`` stores the entries and their earlier versions, ``machine_revisions.py`` counts the
+revisions as etcd does, ``machine_transactions.py`` runs the steps of requests, and ``machine_leases.py`` has
+the leases. ``wire.py`` encodes requests and answers.
 """
 
 from __future__ import annotations
@@ -75,7 +76,7 @@ class QueryOp:
 
 
 RENEWED_MAX: Final = 256
-"""The leases of one RENEW."""
+"""The number of leases that one RENEW may name."""
 _BAD_OP: Final = bad_op("etcd")
 _SIGNED: Final = struct.Struct(">q")
 _LEASE: Final = Number("lease", INT_MIN, INT_MAX)
@@ -232,7 +233,8 @@ class _Transact(Operation):
 
 
 class _TransactLarge(_Transact):
-    """Below ``later_level`` it has wrong arguments: so older releases answer any body but TRANSACT's."""
+    """TRANSACT_LARGE. Below ``later_level`` it is refused for wrong arguments, as older releases refuse a
+    body in any command but TRANSACT."""
 
     __slots__ = ()
 
@@ -464,7 +466,8 @@ class EtcdMachine(Machine):
     )
 
     def remains(self, view: View) -> bytes:
-        """Where a later key space of the same name begins: programs may still know the present revision."""
+        """Returns the first revision for a later key space of the same name. It is far above the current one,
+        which programs may still remember."""
         return etcd_revisions.following(etcd_revisions.present(view))
 
     def inherit(self, ctx: Context, remains: bytes) -> None:
@@ -502,7 +505,7 @@ class EtcdMachine(Machine):
         return _change_leases(ctx, op, args) if op == Op.REVOKE or op == Op.RENEW else _BAD_OP
 
     def code_in_transaction(self, op: int, result: bytes) -> int:
-        """TRANSACT misses its condition if its checks fail and it has no steps for that case."""
+        """Returns CONDITION for an etcd transaction whose checks failed and whose ``otherwise`` is empty."""
         is_unmet = op in (Op.TRANSACT, Op.TRANSACT_LARGE) and result[U64.size :] == encode_outcome(False, [])
         return Code.CONDITION if is_unmet else Code.OK
 
@@ -519,6 +522,6 @@ class EtcdMachine(Machine):
             return BAD_ARGS
 
     def timer(self, ctx: Context, payload: bytes) -> None:
-        """Ends leases, and removes rows of revisions that clients can no longer read."""
+        """Expires leases, and removes the rows of deleted ranges and compacted revisions."""
         if not kv_versions.timer(ctx, payload) and not etcd_revisions.timer(ctx, payload):
             etcd_leases.timer(ctx, payload)

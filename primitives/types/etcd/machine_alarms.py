@@ -38,13 +38,15 @@ SET: Final = Operation(
     answer="the alarm: i64 member, u8 kind. Nothing if there was none to disarm",
 )
 _ROW: Final = b"alarms"
-"""The row of ``META`` with all alarms, in the order in which they were raised. There is none without any."""
+"""The row of ``META`` with all alarms, in the order in which they were raised. It is absent if there is no
+alarm."""
 _ALARM: Final = struct.Struct(">qB")
 """The member that an alarm names, and its kind."""
 
 
 def decode_alarms(data: bytes) -> list[tuple[int, int]]:
-    """The member and the kind of each alarm in an answer, behind its revision."""
+    """Decodes the member and the kind of each alarm, from the stored row or from an answer without its
+    revision."""
     return [(int(member), int(kind)) for member, kind in _ALARM.iter_unpack(data)]
 
 
@@ -86,7 +88,7 @@ def change(ctx: Context, args: list[Any]) -> Result:
 
 
 def listed(view: View, args: list[Any], body: bytes) -> Result:
-    """Answers the present revision, and all alarms."""
+    """Answers ALARMS with the current revision and all alarms."""
     if args or body:
         return BAD_ARGS
     return Code.OK, U64.pack(etcd_revisions.present(view)) + (view.view(META).get(_ROW) or b"")

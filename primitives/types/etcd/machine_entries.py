@@ -22,37 +22,39 @@ from quorate.primitives.wire.limits import PAGE_BYTES_MAX
 from quorate.primitives.wire.records import U32
 
 PASSED_MAX: Final = 5000
-"""Entries that an answer to a query looks at."""
+"""The number of entries that one page or one count may scan."""
 _LAST: Final = b"\x00"
-"""As the end of a range: it goes on to the last key."""
+"""The range end that means no upper bound."""
 _NOTHING: Final = PAGE.pack(0, 0)
 _NO_HEAD: Final = HEAD.pack(0, 0, 0, 0)
 _RESERVED: Final = 500
-"""Entries that the rest of a command may still look at when a range ends early."""
+"""A range in a transaction ends early when the scan budget falls below this, to leave some for later
+steps."""
 
 
 def is_bound(key: bytes) -> bool:
-    """Returns whether ``key`` can be where a range begins or ends, which may lie just behind a key."""
+    """Returns whether ``key`` is short enough for a range's start or end. A bound may be one byte longer than
+    a key, to name the position right after it."""
     return len(key) <= KEY_BYTES_MAX + 1
 
 
 def end_of(range_end: bytes) -> bytes:
-    """The end of a range as ``replicated/versions.py`` has it: empty for no bound."""
+    """Converts a range end to the form of ``replicated/versions.py``, where no upper bound is ``b""``."""
     return b"" if range_end == _LAST else range_end
 
 
 def is_empty(key: bytes, range_end: bytes) -> bool:
-    """Whether no key can be in the range."""
+    """Returns whether the bounds leave no room for any key."""
     return range_end != _LAST and range_end <= key
 
 
 def is_within(key: bytes, start: bytes, range_end: bytes) -> bool:
-    """Whether a range has the key. Without an end, it is ``start`` alone."""
+    """Returns whether ``key`` is in the range. With an empty ``range_end``, the range is ``start`` alone."""
     return start <= key and (range_end == _LAST or key < range_end) if range_end else key == start
 
 
 def numbers_of(row: bytes) -> tuple[int, int, int, int]:
-    """The entry's mod revision, create revision, version and lease."""
+    """Returns the entry's mod revision, create revision, version and lease."""
     mod, created, version, lease = HEAD.unpack_from(row, EVENT_ID_BYTES)
     return mod, created, version, lease
 
@@ -82,7 +84,7 @@ def holds(view: View, check: EtcdCheck, passing: Passing) -> bool:
 
 
 def row_relates(view: View, check: EtcdCheck, row: bytes | None) -> bool:
-    """Whether a check holds for an entry, or for a missing one."""
+    """Returns whether a check holds for an entry's row, or for a missing entry if ``row`` is None."""
     if check.target == EtcdTarget.VALUE:
         return row is not None and _value_relates(check, value_of(view, row))
     mod, created, version, lease = (0, 0, 0, 0) if row is None else numbers_of(row)
@@ -90,7 +92,7 @@ def row_relates(view: View, check: EtcdCheck, row: bytes | None) -> bool:
 
 
 def entry_relates(check: EtcdCheck, entry: EtcdEntry) -> bool:
-    """The same for an entry that a client has read."""
+    """Returns whether a check holds for an entry that a client has read."""
     if check.target == EtcdTarget.VALUE:
         return _value_relates(check, entry.value)
     return _numbers_relate(check, entry.mod_revision, entry.create_revision, entry.version, entry.lease)
@@ -123,13 +125,13 @@ def _is_related(relation: int, order: int) -> bool:
 
 
 def _passes(asked: EtcdRange, row: bytes) -> bool:
-    """Whether the filters of a range let the entry pass."""
+    """Returns whether an entry's row passes the revision filters of a range."""
     mod, created, _, _ = numbers_of(row)
     return _revisions_pass(asked, mod, created)
 
 
 def entry_passes(asked: EtcdRange, entry: EtcdEntry) -> bool:
-    """The same for an entry that a client has read."""
+    """Returns whether an entry that a client has read passes the revision filters of a range."""
     return _revisions_pass(asked, entry.mod_revision, entry.create_revision)
 
 
@@ -143,8 +145,8 @@ def _revisions_pass(asked: EtcdRange, mod: int, created: int) -> bool:
 
 
 def read_range(view: View, asked: EtcdRange, at: int, passing: Passing | None = None) -> bytes:
-    """Encodes a page of a range, as it was at the group's revision ``at`` (0: now). Transactions give
-    ``passing``, and it raises ``Busy`` for them."""
+    """Encodes a page of a range, as it was at the group's revision ``at`` (0: now). A transaction gives its
+    scan budget as ``passing``, which raises ``Busy`` when it is exceeded."""
     flags = asked.flags
     lists, values = not flags & EtcdFlag.COUNT_ONLY, not flags & EtcdFlag.KEYS_ONLY
     if not asked.range_end:
@@ -191,7 +193,8 @@ def read_range(view: View, asked: EtcdRange, at: int, passing: Passing | None = 
 
 
 def count_range(view: View, key: bytes, range_end: bytes, at: int) -> tuple[int, bytes]:
-    """Counts the entries of a range. Also returns the key from which to go on, or nothing."""
+    """Counts up to ``PASSED_MAX`` entries of a range. Returns the count, and the key from which to continue,
+    or ``b""`` if the count is complete."""
     if is_empty(key, range_end):
         return 0, b""
     count = 0

@@ -1,9 +1,9 @@
 """The leases of etcd key spaces: entries that are removed together when their lease ends.
 
-A lease ends when its time to live has passed, in log time, since it was granted or renewed. To renew it sets
-its deadline in its row. The timer stays, and is armed again if it fires before the deadline, or if the
-lease gets a grace (see ``lease_grace``). All entries of a lease are removed at one revision, if they are no
-more than :data:`KEYS_MAX`; the others follow, as many at a time.
+A lease ends when its time to live has passed, in log time, since it was granted or renewed. A renewal only
+updates the deadline in the lease's row. The timer stays, and is armed again if it fires before the deadline,
+or if the lease gets a grace period (see ``lease_grace``). Up to :data:`KEYS_MAX` entries of a lease are
+removed at one revision; timers remove the rest in slices of that size.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ from quorate.primitives.wire.limits import PAGE_BYTES_MAX, ROWS_A_COMMAND_MAX
 from quorate.primitives.wire.pages import encode_page
 
 LEASES: Final = 6
-"""By id, 8 bytes: ``_LEASE``, and a byte for each grace since the last renewal."""
+"""Id (8 bytes) → ``_LEASE``, and one byte for each grace period since the last renewal."""
 KEYS_MAX: Final = (ROWS_A_COMMAND_MAX - 20) // 4
-"""Entries that a command removes: each touches up to four rows."""
+"""The number of entries that one command removes. Each touches up to four rows."""
 TTL_S_MAX: Final = 9_000_000_000
 PASSED_MAX: Final = 1000
-"""Entries of removed ranges that a page of a lease's keys passes."""
+"""The number of deleted entries that one page of a lease's keys may skip."""
 
 _ID: Final = struct.Struct(">q")
 _LEASE: Final = struct.Struct(">QQ16s")
 """Time to live in seconds, deadline in log time, and the handle of the timer. All are 0 once the lease has
-ended, as long as it has entries left."""
+ended, until its last entry is removed."""
 _ENDED: Final = _LEASE.pack(0, 0, bytes(16))
 _LAST: Final = b"\xff" * 8
 _END: Final = b"\x03"
@@ -43,7 +43,7 @@ _REMOVE: Final = b"\x04"
 
 
 def _find(view: View, lease: bytes) -> tuple[int, int, bytes] | None:
-    """The lease's time to live, deadline and timer; None if it has ended."""
+    """Returns the lease's time to live, deadline and timer, or None if it has ended."""
     row = view.view(LEASES).get(lease)
     if row is None or row == _ENDED:
         return None
@@ -52,7 +52,7 @@ def _find(view: View, lease: bytes) -> tuple[int, int, bytes] | None:
 
 
 def ttl_ms_of(row: bytes) -> int:
-    """The time to live in a row of ``LEASES``."""
+    """Returns the time to live in ms from a row of ``LEASES``."""
     return 1000 * int(_LEASE.unpack_from(row)[0])
 
 
@@ -62,7 +62,7 @@ def exists(view: View, number: int) -> bool:
 
 
 def times(view: View, number: int) -> tuple[int, int] | None:
-    """Returns the seconds that the lease was granted, and those that are left; None if it has ended."""
+    """Returns the lease's time to live and its remaining time in seconds, or None if it has ended."""
     found = _find(view, _ID.pack(number))
     if found is None:
         return None
@@ -73,8 +73,8 @@ def times(view: View, number: int) -> tuple[int, int] | None:
 def page_of_keys(view: View, number: int, after: bytes, rows_max: int) -> bytes:
     """Encodes a page of the keys of the lease's entries that follow the key ``after`` (empty: all).
 
-    Entries of a removed range stay attached until timers have moved them. From level 9 on, a page that meets
-    many of them ends early, perhaps without a key, and says that more follow."""
+    Entries of a removed range stay attached until timers have moved them. From feature level 9 on, a page
+    that skips many of them ends early, perhaps without a key, and says that more follow."""
     lease = _ID.pack(number)
     found: list[tuple[bytes, bytes]] = []
     size = passed = 0
@@ -93,20 +93,21 @@ def page_of_keys(view: View, number: int, after: bytes, rows_max: int) -> bytes:
 
 
 def ids(view: View, after: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Iterates over the ids of the leases behind ``after`` (empty: all), 8 bytes each with nothing."""
+    """Iterates over the leases after the id ``after`` (empty: all), as rows of a page: the 8-byte id and no
+    content."""
     for lease, row in view.view(LEASES).scan(after + b"\x00" if after else b""):
         if row != _ENDED:
             yield lease, b""
 
 
 def _following(lease: bytes) -> bytes | None:
-    """The first key after all rows of this lease; None for the highest id."""
+    """Returns the first key after all rows of this lease, or None for the highest id."""
     return None if lease == _LAST else (int.from_bytes(lease, "big") + 1).to_bytes(8, "big")
 
 
 def grant(ctx: Context, number: int, ttl_s: int) -> int:
-    """Creates a lease with that id, or with one of its own for 0. Returns the id, or 0 if the lease exists or
-    still has entries."""
+    """Creates a lease with the id ``number``, or chooses an id if that is 0. Returns the id, or 0 if the
+    lease exists or still has entries."""
     if not number:
         number = ctx.revision
         while ctx.table(LEASES).get(_ID.pack(number)) is not None:
@@ -136,7 +137,8 @@ def renew(ctx: Context, number: int) -> int:
 
 
 def revoke(ctx: Context, number: int) -> bytes | None:
-    """Ends the lease. Returns what ``kv.machine_leases.revoked`` does, or None if it had ended."""
+    """Ends the lease. Returns the result for REVOKE (see ``kv.machine_leases.revoked``), or None if the lease
+    had already ended."""
     lease = _ID.pack(number)
     found = _find(ctx, lease)
     if found is None:

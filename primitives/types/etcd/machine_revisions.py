@@ -1,16 +1,16 @@
-"""The revisions of etcd key spaces, and those of the Raft group at which they took effect.
+"""Counts the revisions of an etcd key space, and maps them to the revisions of its Raft group.
 
 A key space begins at revision 1, and each command that changes something adds 1. The group counts other
-records, too. So table ``RUNS`` has, for each *run* of revisions that followed one another in both counts,
-where it ended. The present run has no row yet: it ends with the present revision.
+records, too. A *run* is a stretch in which both counts advance together, and table ``RUNS`` stores the end of
+each run. The current run has no row yet: it ends with the current revision.
 
-Some revisions are skipped, so that no program sees a number again that meant something else: when the cluster
-was restored from a backup or recovered, and when a key space is created again after its deletion. All before
-then count as compacted.
+The revision jumps ahead when the cluster is restored from a backup or recovered, and when a deleted key space
+is created again. So no program sees the same number with two meanings. All revisions before the jump count as
+compacted.
 
-A read may take many queries, and a compaction must not fail it. So from level 9 on, a compaction refuses new
-reads of earlier revisions at once, but *keeps* their rows and events for :data:`GRACE_MS`. A reader that
-needs longer *holds* its revision.
+A read may take many queries, and a compaction must not fail it. So from feature level 9 on, a compaction
+refuses new reads of earlier revisions at once, but *keeps* their rows and events for :data:`GRACE_MS`. A
+reader that needs longer *holds* its revision.
 """
 
 from __future__ import annotations
@@ -28,14 +28,15 @@ from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.succession import after_loss
 
 RUNS: Final = 8
-"""By the last revision of a run, 8 bytes: the group's revision at which that one took effect."""
+"""The last revision of a run (8 bytes) → the group's revision at which it took effect."""
 SKIPPED: Final = 1_000_000_000
 _SLOWER: Final = 64
-"""After a loss, revisions go on from the group's, which come from the clock, divided by this. That is still
-131,072 a second, and keeps them within the 14 digits that Lua's cjson writes, until 2048."""
+"""After a restore or a recovery, revisions continue from the group's revision, which comes from the clock,
+divided by this. That still allows 131,072 a second, and until 2048 keeps them within the 14 digits that Lua's
+cjson writes."""
 FIRST: Final = 1
 GRACE_MS: Final = 5000
-"""How long a compaction keeps what it will remove, in log time."""
+"""How long compacted rows and events are kept for reads in progress, in log time."""
 HOLD_MS: Final = 10_000
 """How long a hold lasts."""
 
@@ -43,46 +44,48 @@ STATE: Final = b""
 """The row of ``META`` with ``_PRESENT``. There is none before the first change."""
 _PRESENT: Final = struct.Struct(">QQQ")
 _KEPT: Final = b"kept"
-"""The row of ``META`` while a compaction waits: the oldest revision that is kept, and the compaction's own.
-It is void if that is not the oldest revision any more, as after a restore."""
+"""The row of ``META`` while a compaction is pending: the oldest revision that is kept, and the compaction's
+revision. The row is ignored if the latter is no longer ``State.oldest``, as after a restore."""
 _HELD: Final = b"held"
-"""Before a revision, 8 bytes, in ``META``: the log time until which it is held."""
+"""The prefix of holds in ``META``. The prefix and a revision (8 bytes) → the log time at which the hold
+ends."""
 _TWO: Final = struct.Struct(">QQ")
 _TRIM: Final = b"\x05"
 _REMOVE: Final = b"\x10"
-"""A timer: a compaction has waited. Its revision follows, and that of the group."""
+"""The timer that ends a compaction's grace period. The compaction's revision and the group's follow in the
+payload."""
 _RELEASE: Final = b"\x11"
-"""A timer: a hold may have ended. Its revision follows."""
+"""The timer that ends a hold, unless it was renewed. The held revision follows in the payload."""
 _SLICE_ROWS: Final = 500
 
 
 class State(NamedTuple):
-    """The revisions that a key space has."""
+    """The current and the oldest revision of a key space."""
 
     revision: int
-    """The present one."""
+    """The current revision."""
     at: int
-    """The group's revision at which it took effect."""
+    """The group's revision at which the current revision took effect."""
     oldest: int
-    """The oldest one that can be read; 0: any."""
+    """The oldest revision that can be read; 0 if nothing is compacted."""
 
 
 def of(view: View) -> State:
-    """Returns the revisions."""
+    """Reads the key space's :class:`State`."""
     row = view.view(META).get(STATE)
     if row is None:
         return State(FIRST, view.primitive.revision, 0)
-    # Its own constructor runs in the interpreter.
+    # State() would be slower, since that constructor runs in the interpreter.
     return tuple.__new__(State, _PRESENT.unpack(row))
 
 
 def present(view: View) -> int:
-    """Returns the present revision."""
+    """Returns the current revision."""
     return of(view).revision
 
 
 def advance(ctx: Context) -> int:
-    """The command has changed something: the next revision begins, and takes effect with it. Returns it."""
+    """Starts the next revision, for a command that has changed something, and returns it."""
     revision, at, oldest = of(ctx)
     if ctx.revision != at + 1:
         ctx.table(RUNS).put(U64.pack(revision), U64.pack(at))
@@ -91,7 +94,7 @@ def advance(ctx: Context) -> int:
 
 
 def _at(view: View, state: State, revision: int) -> int:
-    """The group's revision at which ``revision`` took effect."""
+    """Returns the group's revision at which ``revision`` took effect."""
     end, at = state.revision, state.at
     if revision != end:
         run = next(view.view(RUNS).scan(U64.pack(revision)), None)
@@ -101,7 +104,7 @@ def _at(view: View, state: State, revision: int) -> int:
 
 
 def _waiting(view: View, state: State) -> int | None:
-    """The oldest revision that is kept, if a compaction waits."""
+    """Returns the oldest revision that a pending compaction still keeps, or None if none is pending."""
     row = view.view(META).get(_KEPT)
     if row is None:
         return None
@@ -110,15 +113,15 @@ def _waiting(view: View, state: State) -> int | None:
 
 
 def _kept(view: View, state: State) -> int:
-    """The oldest revision that is kept; 0: all."""
+    """Returns the oldest revision whose rows are still kept, or 0 if all are."""
     kept = _waiting(view, state)
     return state.oldest if kept is None else kept
 
 
 def to_read(view: View, revision: int, *, is_changed: bool = False, is_kept: bool = False) -> int:
-    """Returns the group's revision at which ``revision`` is to be read; 0: as it is now. ``is_changed``: the
-    command has changed something since the present revision. ``is_kept``: a compacted revision will do while
-    it is kept. Raises :class:`Refused`."""
+    """Converts ``revision`` to the group's revision at which to read it; 0 means the current state.
+    ``is_changed``: the command has already changed something. ``is_kept``: accept a compacted revision while
+    it is kept. Raises :class:`Refused` for a future or compacted revision."""
     if not revision:
         return 0
     state = of(view)
@@ -130,7 +133,7 @@ def to_read(view: View, revision: int, *, is_changed: bool = False, is_kept: boo
 
 
 def to_watch(view: View, revision: int, *, is_kept: bool = False) -> int:
-    """Returns a revision of the group behind all events of ``revision`` and before all later ones.
+    """Returns the group's revision after which a watch gets exactly the events that follow ``revision``.
     ``is_kept`` is as for :func:`to_read`. Raises :class:`Refused`."""
     state = of(view)
     if revision > state.revision:
@@ -145,14 +148,15 @@ def to_watch(view: View, revision: int, *, is_kept: bool = False) -> int:
 
 
 def since(view: View, revision: int) -> int | None:
-    """Returns the group's revision at which ``revision`` took effect; None unless it is kept."""
+    """Returns the group's revision at which ``revision`` took effect, or None if it is in the future or no
+    longer kept."""
     state = of(view)
     return _at(view, state, revision) if _kept(view, state) <= revision <= state.revision else None
 
 
 def compact(ctx: Context, revision: int) -> None:
-    """Removes what the entries were before ``revision``, in slices. Watches may still begin with its changes.
-    Raises :class:`Refused`."""
+    """Removes the history before ``revision``, in slices. Watches may still begin with the changes of
+    ``revision`` itself. Raises :class:`Refused`."""
     state = of(ctx)
     if revision > state.revision:
         raise Refused(Refusal.FUTURE)
@@ -161,7 +165,7 @@ def compact(ctx: Context, revision: int) -> None:
     if revision < state.oldest:
         raise Refused(Refusal.COMPACTED)
     at = _at(ctx, state, revision)
-    # Nothing was removed yet if the oldest revision is the one with which a restored cluster went on.
+    # Nothing was removed yet if the oldest revision is the first one after a restore.
     if revision == state.oldest and (at <= kv_versions.compacted(ctx) or _waiting(ctx, state) is not None):
         raise Refused(Refusal.COMPACTED)
     ctx.table(META).put(STATE, _PRESENT.pack(state.revision, state.at, revision))
@@ -174,7 +178,8 @@ def compact(ctx: Context, revision: int) -> None:
 
 
 def _remove(ctx: Context, revision: int, at: int) -> None:
-    """Begins to remove what a compaction has kept, unless an earlier revision is held."""
+    """Starts to remove the rows and events of a pending compaction. If an earlier revision is held, it tries
+    again when that hold ends."""
     meta, state = ctx.table(META), of(ctx)
     held = next(meta.scan(_HELD, _HELD + U64.pack(revision)), None)
     if held is not None:
@@ -191,7 +196,7 @@ def _remove(ctx: Context, revision: int, at: int) -> None:
 
 
 def hold(ctx: Context, revision: int) -> None:
-    """Keeps ``revision`` and all later ones for :data:`HOLD_MS`, whatever is compacted. Raises
+    """Protects ``revision`` and all later ones from compaction for :data:`HOLD_MS`. Raises
     :class:`Refused`."""
     to_read(ctx, revision, is_kept=True)
     until_ms = ctx.log_time_ms + HOLD_MS
@@ -217,7 +222,7 @@ def _trim(ctx: Context, oldest: int) -> None:
 
 
 def timer(ctx: Context, payload: bytes) -> bool:
-    """Handles a timer armed here. Returns False if it is another one."""
+    """Handles a timer that this module armed. Returns False for any other timer."""
     kind = payload[:1]
     if payload == _TRIM:
         _trim(ctx, _kept(ctx, of(ctx)))
@@ -232,24 +237,25 @@ def timer(ctx: Context, payload: bytes) -> bool:
 
 
 def following(revision: int) -> bytes:
-    """Returns where a later key space of the same name begins, if this one ends at ``revision``."""
+    """Returns the encoded first revision for a later key space of the same name, if this one ends at
+    ``revision``."""
     return U64.pack(revision + SKIPPED)
 
 
 def raised(remains: bytes, at: int) -> bytes:
-    """Returns what :func:`following` did, for a cluster that has lost revisions. ``at`` is as for
-    :func:`restored`."""
+    """Moves a result of :func:`following` above the revisions that a restore or a recovery may have lost.
+    ``at`` is as for :func:`restored`."""
     return U64.pack(after_loss(U64.unpack(remains)[0], at // _SLOWER, SKIPPED))
 
 
 def begin(ctx: Context, revision: int) -> None:
-    """Begins with ``revision`` instead of the first one."""
+    """Starts a new key space at ``revision`` instead of ``FIRST``."""
     if revision > present(ctx):
         ctx.table(META).put(STATE, _PRESENT.pack(revision, ctx.revision, revision))
 
 
 def restored(row: bytes | None, at: int) -> bytes:
-    """Returns the row ``STATE`` of a cluster that has lost revisions. ``at``: the group's revision from which
-    it goes on, which comes from the clock."""
+    """Returns the row ``STATE`` after a restore or a recovery, with a revision above those that may be lost.
+    ``at`` is the group's new revision, which comes from the clock."""
     revision = after_loss(FIRST if row is None else int(_PRESENT.unpack(row)[0]), at // _SLOWER, SKIPPED)
     return _PRESENT.pack(revision, at, revision)

@@ -1,10 +1,10 @@
 """Runs the transactions of etcd key spaces, by etcd's rules.
 
-All checks are judged first, those of transactions within the transaction, too. Then the steps run one after
-the other, and each sees what the earlier ones did. Whatever they change has one revision.
+All checks are evaluated first, including those of nested transactions. Then the steps run one after the
+other, and each sees what the earlier ones did. All their changes share one revision.
 
-From level 9 on there are *large* transactions, too. They have more steps, remove more ranges, and may come
-with verdicts on ranges that are too long to look through: see ``machine_verdicts.py``.
+From feature level 9 on there are *large* transactions, too. They have more steps, remove more ranges, and may
+come with verdicts on ranges that are too long to scan: see ``machine_verdicts.py``.
 """
 
 from __future__ import annotations
@@ -63,20 +63,21 @@ from quorate.primitives.wire.limits import REQUEST_BYTES_MAX, ROWS_A_COMMAND_MAX
 from quorate.primitives.wire.records import U64
 
 PUT_ROWS: Final = 6
-"""Rows that a put touches at most."""
+"""The maximum number of rows that a put touches."""
 DELETE_ROWS: Final = 4
 ROWS_MAX: Final = ROWS_A_COMMAND_MAX - 30
-"""The rows of all steps. The rest is for the revision, and for ranges that are removed at once."""
+"""The number of rows that all steps together may touch. The rest of the command's limit is for the revision,
+and for ranges that are removed at once."""
 _PASSED_MAX: Final = 3000
-"""Entries that a command looks at."""
+"""The number of entries that a command may scan."""
 _READ_MAX: Final = 20_000
-"""Entries that a query looks at."""
+"""The number of entries that a read-only transaction may scan, unless it is a large one."""
 _CHECKED_MAX: Final = 1000
-"""Entries that checks look at before they turn to their verdicts."""
+"""The number of entries that checks scan before they fall back on their verdicts."""
 LARGE_REMOVALS_MAX: Final = 256
-"""Removals that may be left to clean up after a large transaction."""
+"""The number of range deletions that may wait for their cleanup after a large transaction."""
 _LARGE_SINGLES_MAX: Final = 1000
-"""Entries of ranges that a large transaction removes one by one, and one more for each range."""
+"""A large transaction deletes this many entries of its ranges one by one, plus one for each range."""
 _ANSWER_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX
 _NONE_DELETED: Final = U64.pack(0)
 _PUT_FLAGS: Final = EtcdFlag.PREVIOUS | EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE
@@ -125,7 +126,8 @@ def _check_steps(transaction: EtcdTransaction, width_max: int) -> None:
 
 
 def check_range(asked: EtcdRange) -> None:
-    """The same for a range. Raises ValueError for unknown flags."""
+    """Raises :class:`Refused` for a range with an empty key or a bound that is too long, and ValueError for
+    unknown flags."""
     _check_key(asked.key, asked.range_end)
     if asked.flags & ~_RANGE_FLAGS:
         raise ValueError("unknown flags of a range")
@@ -149,7 +151,7 @@ class _Changed:
         self.ranges: Final[list[tuple[bytes, bytes]]] = []
 
     def check_put(self, key: bytes) -> None:
-        """Raises :class:`Refused` if the key is among them."""
+        """Raises :class:`Refused` if another step puts or removes the key."""
         if key in self.put or key in self.removed:
             raise Refused(Refusal.DUPLICATE_KEY)
         for start, end in self.ranges:
@@ -158,10 +160,10 @@ class _Changed:
 
 
 def _check_overlaps(steps: tuple[Any, ...]) -> _Changed:
-    """Refuses to put a key twice, or to put and to remove it.
+    """Refuses steps that put a key twice, or that both put and remove it.
 
-    Like etcd it does not see that a range without an end has a key, nor that a later transaction removes what
-    an earlier one puts."""
+    Like etcd, it misses two cases: a put into a deleted range that has no upper bound, and a nested
+    transaction that removes a key which an earlier nested one puts."""
     changed = _Changed()
     for step in steps:
         if type(step) is EtcdDelete:
@@ -235,7 +237,7 @@ class _Reading:
         """Whether a step has changed something."""
 
     def run(self, plan: _Plan) -> bytes:
-        """Runs the steps, and encodes what they came to. Raises :class:`Refused` and ``Busy``."""
+        """Runs the steps and returns the encoded outcome. Raises :class:`Refused` and ``Busy``."""
         results: list[bytes] = []
         at = 0
         for step in plan.steps:
@@ -276,18 +278,18 @@ class _Writing(_Reading):
     def __init__(self, ctx: Context, passing: Passing, verdicts: Verdicts | None) -> None:
         super().__init__(ctx, passing)
         self._verdicts: Final = verdicts
-        """None: the transaction is not a large one."""
+        """None unless the transaction is a large one."""
         self._removals_max = REMOVALS_MAX
         self._ctx: Final = ctx
         self._revision: Final = etcd_revisions.present(ctx) + 1
         self._gone: Final = HEAD.pack(self._revision, 0, 0, 0)
-        """The head of what is removed."""
+        """The head in the events of removed entries."""
         self._puts = 0
         self._removals = 0
         self._is_sole = False
-        """Whether only one key can change."""
+        """Whether the transaction can change only one key, so that no END event is needed."""
         self._free = 0
-        """Rows that ranges may use to remove entries one by one."""
+        """The number of rows left for deleting the entries of ranges one by one."""
 
     def prepare(self, plan: _Plan) -> None:
         """Raises :class:`Refused` if one of the steps cannot run."""
@@ -306,7 +308,8 @@ class _Writing(_Reading):
             raise Refused(Refusal.TOO_MANY_STEPS)
 
     def _look_through(self, plan: _Plan) -> int:
-        """Counts what the steps change, and returns how many of them remove ranges."""
+        """Counts the puts and the deletes of single keys, and returns the number of range deletes. Raises
+        :class:`Refused` for a put that needs a missing key or lease."""
         ranges = at = 0
         for step in plan.steps:
             if type(step) is EtcdTransaction:
@@ -386,7 +389,7 @@ class _Writing(_Reading):
             verdicts = self._verdicts
             if verdicts is None or not (rows or self.changed or verdicts.revision):
                 raise
-            # Only the first change must be a real one, since it makes the revision.
+            # An empty range must not start a new revision. After another change, deleting one does no harm.
             if not rows and not self.changed and verdicts.holds(emptiness(step)):
                 return _NONE_DELETED
         else:
@@ -398,7 +401,8 @@ class _Writing(_Reading):
         return U64.pack(MANY)
 
     def conclude(self) -> int:
-        """Returns the key space's revision after all steps."""
+        """Starts the next revision if a step has changed something, and emits the END event if needed.
+        Returns the key space's revision."""
         if not self.changed:
             return self._revision - 1
         if not self._is_sole:
@@ -426,8 +430,8 @@ def put_alone(ctx: Context, key: bytes, value: bytes, lease: int) -> bytes:
 
 
 def transact(ctx: Context, transaction: EtcdTransaction, verdicts: Verdicts | None = None) -> bytes:
-    """Runs a transaction, a large one with ``verdicts``. Returns the revision and the outcome. Raises
-    :class:`Refused`, and ValueError for unknown flags."""
+    """Runs a transaction, which is a large one if ``verdicts`` is given. Returns the encoded revision and
+    outcome. Raises :class:`Refused`, and ValueError for unknown flags."""
     check(transaction, WIDTH_MAX if verdicts is None else LARGE_WIDTH_MAX)
     passing = Passing(_PASSED_MAX)
     was_cleaning = False
@@ -450,7 +454,7 @@ def transact(ctx: Context, transaction: EtcdTransaction, verdicts: Verdicts | No
 
 
 def read(view: View, transaction: EtcdTransaction, verdicts: Verdicts | None = None) -> bytes:
-    """The same for a transaction that only reads, as a query."""
+    """Runs a read-only transaction as a query. Returns and raises like :func:`transact`."""
     check(transaction, WIDTH_MAX if verdicts is None else LARGE_WIDTH_MAX)
     most = _READ_MAX if verdicts is None else _PASSED_MAX
     passing = Passing(most)

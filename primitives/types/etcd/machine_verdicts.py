@@ -1,9 +1,9 @@
-"""Checks of ranges that have more entries than a command may look at.
+"""Evaluates checks on ranges that have more entries than a command may scan.
 
 The client reads such a range beforehand, page by page at one revision, and sends a *verdict* with its
-transaction. The verdict names an entry that failed the check, or else any entry, or none if there was none.
-The command then looks only at that entry and at the keys that have changed since. If these do not decide the
-check, it is refused, and the client judges again.
+transaction. The verdict names an entry that failed the check. If none failed, it names any entry, or no key
+if the range was empty. The command then reads only that entry and the keys that have changed since. If these
+do not decide the check, the command is refused, and the client reads the range again.
 """
 
 from __future__ import annotations
@@ -26,23 +26,25 @@ from quorate.primitives.types.etcd.wire import (
 )
 
 HELD: Final = b"\x00"
-"""Begins the verdict on a range of which no entry failed. A key follows, if the range had one."""
+"""Begins the verdict on a range in which no entry failed the check. A key follows, unless the range was
+empty."""
 FAILED: Final = b"\x01"
-"""Begins a verdict that names an entry which failed."""
+"""Begins a verdict that names an entry which failed the check."""
 OUTDATED: Final = "a range of the transaction has changed since it was read"
 CHANGES_MAX: Final = 5000
-"""The events since the verdicts that a command looks at. A large one counts for several."""
+"""The number of events after the verdicts' revision that a command may scan. A large event counts as
+several."""
 _EVENT_BYTES: Final = 4096
 
 
 def emptiness(step: EtcdDelete) -> EtcdCheck:
-    """The check that a step finds nothing to remove."""
+    """Returns a check that holds if the range of a delete step is empty."""
     return EtcdCheck(step.key, EtcdTarget.VERSION, EtcdRelation.EQUAL, 0, range_end=step.range_end)
 
 
 def to_judge(transaction: EtcdTransaction) -> list[EtcdCheck]:
-    """The checks that have a verdict, in their order: those of ranges, and the :func:`emptiness` of each
-    range that may be removed. Equal ones come once."""
+    """Returns the checks that need a verdict, in order and without duplicates: each check of a range, and the
+    :func:`emptiness` of each range that a step may delete."""
     found: dict[EtcdCheck, None] = {}
     _add(found, transaction)
     return list(found)
@@ -66,17 +68,18 @@ class Verdicts:
     __slots__ = ("_changed", "_left", "_verdicts", "_view", "revision")
 
     def __init__(self, view: View, transaction: EtcdTransaction, revision: int, given: list[bytes]) -> None:
-        """Raises ValueError unless there is a verdict for each check, or none for the revision 0."""
+        """Raises ValueError unless ``given`` has one verdict for each check. If ``revision`` is 0, it must be
+        empty."""
         checks = to_judge(transaction) if revision else []
         if len(checks) != len(given) or not all(verdict[:1] in (HELD, FAILED) for verdict in given):
             raise ValueError("not the verdicts of this transaction")
         self._view: Final = view
         self.revision: Final = revision
-        """The revision at which the client has judged; 0: it has not."""
+        """The revision at which the client read the ranges, or 0 if it sent no verdicts."""
         self._verdicts: Final = {check: given[at] for at, check in enumerate(checks)}
         self._changed: list[bytes] | None = None
         self._left = CHANGES_MAX
-        """How many changed entries the checks may still look at."""
+        """The number of changed entries that the checks may still read."""
 
     def holds(self, check: EtcdCheck) -> bool:
         """Returns whether a check holds now. Call it before the first change. Raises :class:`Refused`."""

@@ -1,8 +1,7 @@
 """Requests and answers of etcd key spaces, as plain values and as bytes.
 
-All that a request says about keys is in the body of its command or query, since arguments are small. Integers
-are big-endian, and bytes have their length before them (4 bytes). ``OPERATIONS`` in ``machine.py`` has
-the layouts.
+Keys and values travel in the body of a command or query, since the size of arguments is limited. Integers are
+big-endian, and byte strings have a 4-byte length prefix. ``OPERATIONS`` in ``machine.py`` has the layouts.
 """
 
 from __future__ import annotations
@@ -16,28 +15,28 @@ from quorate.primitives.wire.records import U32, U64
 
 KEY_BYTES_MAX: Final = 60_000
 WIDTH_MAX: Final = 128
-"""Checks, steps if they hold, and steps if not, of a transaction. Those that it contains have what is left of
-it."""
+"""The limit for each of a transaction's three lists: its checks, ``then`` and ``otherwise``. A nested
+transaction's limit is its parent's minus the length of the parent's longest list."""
 STEPS_MAX: Final = 1024
-"""Checks and steps of a transaction, with all that it contains."""
+"""The total number of checks and steps in a transaction, including nested ones."""
 LARGE_WIDTH_MAX: Final = 4096
 LARGE_STEPS_MAX: Final = 3 * LARGE_WIDTH_MAX
-"""The same two limits for a large transaction."""
+"""This and ``LARGE_WIDTH_MAX`` replace ``STEPS_MAX`` and ``WIDTH_MAX`` for a large transaction."""
 CLEANING: Final = "the entries of ranges that were removed just now are still being cleaned up"
-"""Why a transaction is refused for the moment."""
+"""The error text for a transaction that must be retried after a cleanup."""
 MANY: Final = (1 << 64) - 1
-"""In place of the number of removed entries: they were too many to count at once. Who wants to know counts
-them at the revision before."""
+"""Replaces the number of removed entries if there were too many to count. The client can count them at the
+previous revision."""
 
 HEAD: Final = struct.Struct(">QQQq")
-"""An entry's numbers: mod revision, create revision, version and lease. The event of a removal has only the
-first one, and zeros."""
+"""An entry's numbers: mod revision, create revision, version and lease. In the event of a removal, all but
+the first are 0."""
 
 PUT_PART: Final = 17
-"""The kind of an event: the key has a new value, and other changes may have the same revision. An event of
-the kind ``END`` follows the last of them."""
+"""The kind of the event for a put that may share its revision with other changes. An event of the kind
+``END`` follows the last of these changes."""
 REMOVED_PART: Final = 18
-"""The same for a key that was removed."""
+"""The kind of the event for a removed key that may share its revision with other changes."""
 END: Final = 19
 
 _TRANSACTION: Final = struct.Struct(">HHH")
@@ -51,11 +50,11 @@ _DELETE: Final = struct.Struct(">BI")
 _RANGE: Final = struct.Struct(">BQIQQQQI")
 _OUTCOME: Final = struct.Struct(">BH")
 PAGE: Final = struct.Struct(">QB")
-"""The head of a page: how many entries the range has, and a sum of :class:`More`."""
+"""The header of a page: the number of entries in the whole range, and a sum of :class:`More` flags."""
 
 
 class Refusal:
-    """Why requests are refused, in etcd's own words: programs compare them."""
+    """The error texts of refused requests. They are exactly etcd's, because programs compare them."""
 
     EMPTY_KEY: Final = "etcdserver: key is not provided"
     KEY_NOT_FOUND: Final = "etcdserver: key not found"
@@ -94,7 +93,7 @@ class EtcdTarget:
 
 
 class EtcdRelation:
-    """How a check compares what the entry has with what is given."""
+    """How a check compares the entry's field with the given number or value."""
 
     EQUAL: Final = 0
     GREATER: Final = 1
@@ -103,22 +102,22 @@ class EtcdRelation:
 
 
 class EtcdFlag:
-    """Options of steps, to be added up."""
+    """Options of steps. Add them to combine them."""
 
     PREVIOUS: Final = 1
-    """Of puts and deletes: return the entry as it was before."""
+    """For puts and deletes: return the entry as it was before."""
     KEEP_VALUE: Final = 2
-    """Of puts: the entry keeps its value."""
+    """For puts: the entry keeps its value."""
     KEEP_LEASE: Final = 4
-    """Of puts: the entry keeps its lease."""
+    """For puts: the entry keeps its lease."""
     KEYS_ONLY: Final = 1
-    """Of ranges: without values."""
+    """For ranges: return the entries without their values."""
     COUNT_ONLY: Final = 2
-    """Of ranges: only the number of entries."""
+    """For ranges: return only the number of entries."""
     REVERSE: Final = 4
-    """Of ranges: begin with the last key."""
+    """For ranges: begin with the last key."""
     UNCOUNTED: Final = 8
-    """Of ranges: do not count the entries behind those that are returned, which takes time."""
+    """For ranges: save time by not counting the entries beyond those that are returned."""
 
 
 class EtcdEntry(NamedTuple):
@@ -131,15 +130,16 @@ class EtcdEntry(NamedTuple):
     create_revision: int
     """The revision at which the key was created."""
     version: int
-    """The number of changes since then, from 1 on."""
+    """The number of puts since the key was created, including the first."""
     lease: int
-    """The id of the lease with which the entry ends; 0: none."""
+    """The id of the lease that the entry is attached to; 0: none."""
 
 
 class EtcdCheck(NamedTuple):
-    """A condition of a transaction: ``target`` (:class:`EtcdTarget`) of the entry is related
-    (:class:`EtcdRelation`) to ``number`` or, for VALUE, to ``value``. A missing entry has 0 everywhere, and
-    fails each check of its value. With ``range_end`` all entries of the range must hold."""
+    """A condition of a transaction. It compares the entry's field ``target`` (:class:`EtcdTarget`) by
+    ``relation`` (:class:`EtcdRelation`) with ``number`` or, for VALUE, with ``value``. A missing entry has 0
+    in all its numbers, and fails every check of its value. With ``range_end``, the check must hold for all
+    entries of the range."""
 
     key: bytes
     target: int
@@ -169,7 +169,7 @@ class EtcdDelete(NamedTuple):
 
 
 class EtcdRange(NamedTuple):
-    """Reads an entry, or a range of them. Filters of 0 let everything pass."""
+    """Reads an entry, or a range of them. A filter of 0 is off."""
 
     key: bytes
     range_end: bytes = b""
@@ -177,7 +177,7 @@ class EtcdRange(NamedTuple):
     revision: int = 0
     """Read as it was at that revision; 0: now."""
     limit: int = 0
-    """The most entries to return; 0: all."""
+    """The maximum number of entries to return; 0: all."""
     flags: int = 0
     min_mod: int = 0
     max_mod: int = 0
@@ -186,8 +186,8 @@ class EtcdRange(NamedTuple):
 
 
 class EtcdTransaction(NamedTuple):
-    """Steps that run at one moment: those of ``then`` if all checks hold, and those of ``otherwise`` if not.
-    The checks of a transaction within another one are judged before the first step of all runs."""
+    """Steps that run atomically: those of ``then`` if all checks hold, and those of ``otherwise`` if not. All
+    checks, including those of nested transactions, are evaluated before the first step runs."""
 
     checks: tuple[EtcdCheck, ...] = ()
     then: tuple[Any, ...] = ()
@@ -199,11 +199,11 @@ class More:
     """Flags for the parts that the answer to a range leaves out."""
 
     FOLLOWS: Final = 1
-    """Further entries follow behind the last one, or may follow."""
+    """More entries may follow the page's last one."""
     UNCOUNTED: Final = 2
-    """There are more entries than the page says."""
+    """Counting stopped early, so the range may have more entries than the page's count."""
     MARKED: Final = 4
-    """The last entry is none: it only has the key behind which to go on."""
+    """The last entry is only a marker, with the key after which to continue."""
 
 
 class EtcdPage(NamedTuple):
@@ -211,11 +211,11 @@ class EtcdPage(NamedTuple):
 
     entries: tuple[EtcdEntry, ...]
     total: int
-    """The entries of the whole range, whatever its limit and filters are."""
+    """The number of entries in the whole range, regardless of limit and filters."""
     is_counted: bool
-    """False: there are more than ``total``, which :attr:`EtcdFlag.UNCOUNTED` permits."""
+    """False if counting stopped at ``total``, which :attr:`EtcdFlag.UNCOUNTED` permits."""
     after: bytes
-    """The key behind which to go on reading, if the limit has kept entries out; empty: nothing follows."""
+    """The key after which to continue if the limit has cut the result short; empty if nothing follows."""
 
 
 class EtcdDeleted(NamedTuple):
@@ -224,7 +224,7 @@ class EtcdDeleted(NamedTuple):
     deleted: int
     """How many entries it has removed."""
     entries: tuple[EtcdEntry, ...]
-    """With :attr:`EtcdFlag.PREVIOUS`."""
+    """The removed entries, if the step has :attr:`EtcdFlag.PREVIOUS`."""
 
 
 class EtcdOutcome(NamedTuple):
@@ -248,15 +248,16 @@ class _Kind:
 
 
 def encode_transaction(transaction: EtcdTransaction) -> bytes:
-    """Encodes a transaction. Raises struct.error for numbers that do not fit, and TypeError for what is no
-    step."""
+    """Encodes a transaction. Raises struct.error for a number that does not fit, and TypeError for a step of
+    an unknown type."""
     parts: list[bytes] = []
     _add_transaction(parts, transaction)
     return b"".join(parts)
 
 
 def encode_put(key: bytes, value: bytes, lease: int) -> bytes:
-    """Encodes the transaction that only sets an entry, as most do. Raises struct.error like the others."""
+    """Encodes a transaction that is a single put, the most common case. Raises struct.error for a number that
+    does not fit."""
     rest = _PUT_REST.pack(lease, len(key))
     return b"".join((_ONE_PUT, rest, key, U32.pack(len(value)), value))
 
@@ -317,8 +318,8 @@ def encode_keys(*keys: bytes) -> bytes:
 class _Reader:
     """Reads a request from its start to its end. Raises ValueError or struct.error if it is malformed.
 
-    It makes named tuples by ``tuple.__new__``: their own constructors run in the interpreter and would take
-    most of the time."""
+    It creates named tuples with ``tuple.__new__``, because their own constructors run in the interpreter and
+    would take most of the time."""
 
     __slots__ = ("at", "data", "left")
 
@@ -328,7 +329,7 @@ class _Reader:
         self.left = STEPS_MAX
 
     def key(self, size: int) -> bytes:
-        """The next bytes, which have that length."""
+        """Reads ``size`` bytes."""
         start = self.at
         end = self.at = start + size
         if end > len(self.data):
@@ -336,13 +337,14 @@ class _Reader:
         return self.data[start:end]
 
     def sized(self) -> bytes:
-        """The next bytes, behind their length."""
+        """Reads a byte string with a 4-byte length prefix."""
         (size,) = U32.unpack_from(self.data, self.at)
         self.at += 4
         return self.key(size)
 
     def transaction(self, depth: int) -> EtcdTransaction:
-        """The next transaction."""
+        """Reads a transaction of at most ``depth`` nesting levels. Raises :class:`Refused` if it is too deep
+        or the request has too many steps."""
         checks, then, otherwise = _TRANSACTION.unpack_from(self.data, self.at)
         self.at += _TRANSACTION.size
         self.left -= checks + then + otherwise
@@ -359,7 +361,7 @@ class _Reader:
         return made
 
     def check(self) -> EtcdCheck:
-        """The next check."""
+        """Reads a check."""
         target, relation, number, size = _CHECK.unpack_from(self.data, self.at)
         self.at += _CHECK.size
         if target > EtcdTarget.LEASE or relation > EtcdRelation.NOT_EQUAL:
@@ -369,7 +371,7 @@ class _Reader:
         return made
 
     def step(self, depth: int) -> Any:
-        """The next step."""
+        """Reads a step."""
         kind = self.data[self.at]  # An index beyond the end is a malformed request, too.
         self.at += 1
         if kind == _Kind.PUT:
@@ -389,7 +391,7 @@ class _Reader:
         return EtcdDelete(key, self.sized(), flags)
 
     def range(self) -> EtcdRange:
-        """The next range."""
+        """Reads a range."""
         flags, revision, limit, mod, mod_max, create, create_max, size = _RANGE.unpack_from(
             self.data, self.at
         )
@@ -401,7 +403,7 @@ class _Reader:
         return made
 
     def end(self) -> None:
-        """Raises ValueError if something follows."""
+        """Raises ValueError if unread bytes remain."""
         if self.at != len(self.data):
             raise ValueError("something follows a request")
 
@@ -419,7 +421,7 @@ def decode_transaction(data: bytes) -> EtcdTransaction:
 
 
 def decode_large(data: bytes) -> tuple[EtcdTransaction, list[bytes]]:
-    """Decodes a large transaction and the verdicts behind it. Raises like :func:`decode_transaction`."""
+    """Decodes a large transaction and the verdicts that follow it. Raises like :func:`decode_transaction`."""
     reader = _Reader(data)
     reader.left = LARGE_STEPS_MAX
     transaction = reader.transaction(WIDTH_MAX)
@@ -460,7 +462,7 @@ def decode_range(data: bytes) -> EtcdRange:
 
 
 def decode_keys(data: bytes, count: int) -> list[bytes]:
-    """Decodes what :func:`encode_keys` made of ``count`` keys. Raises one of :data:`MALFORMED`."""
+    """Decodes ``count`` keys from the output of :func:`encode_keys`. Raises one of :data:`MALFORMED`."""
     reader = _Reader(data)
     keys = [reader.sized() for _ in range(count)]
     reader.end()
@@ -524,15 +526,15 @@ def encode_outcome(held: bool, results: list[bytes]) -> bytes:
 
 
 def has_changed(result: Any) -> bool:
-    """Whether a step with this result has changed something."""
+    """Returns whether the step with this result has changed the key space."""
     if isinstance(result, EtcdOutcome):
         return any(has_changed(one) for one in result.results)
     return result.deleted > 0 if isinstance(result, EtcdDeleted) else not isinstance(result, EtcdPage)
 
 
 def rest_of(asked: EtcdRange, page: EtcdPage, revision: int) -> EtcdRange | None:
-    """The range behind a page, to be read at the revision that the first page showed; None: nothing follows,
-    or its limit is reached."""
+    """Returns the request for the page after ``page``, at the ``revision`` of the first page. Returns None if
+    nothing follows or the limit is reached."""
     left = asked.limit - len(page.entries)
     if not page.after or (asked.limit and left <= 0):
         return None
