@@ -1,7 +1,8 @@
-"""Lets administrators back in who are locked out.
+"""Restores access for administrators who are locked out.
 
-``quorate access recover`` leaves a file in a node's data directory. A user who can write there has all of
-its data anyway. The node asks group 0 to log a user with the token in the file, and removes the file.
+``quorate access recover`` leaves a file in a node's data directory. A user who can write there already has
+access to all of the node's data. The node asks group 0 to log a user with the token in the file, and removes
+the file.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_
 
 FILE: Final = "new-administrator"
 USER: Final = "recovery"
-"""The token's user. If a user of that name is no administrator, the token gets a new user instead."""
+"""The name of the token's user. If a user of that name exists and is not an administrator, the token gets a
+new user instead."""
 LOOK_S: Final = 1.0
 
 
 def leave_token(directory: Path, token: Token) -> None:
-    """Leaves a token for the node with this data directory, readable for the node's user only. Raises
-    OSError."""
+    """Writes a token into a node's data directory, readable only by the node's user. Raises OSError."""
     part = directory / f"{FILE}.part"
     with open(open_to_write(part), "wb") as file:
         file.write(pack(list(token)))
@@ -39,7 +40,7 @@ def leave_token(directory: Path, token: Token) -> None:
 
 
 def is_taken(directory: Path) -> bool:
-    """Waits until the node has passed the token on to the cluster. False if it has not done so in time."""
+    """Waits until the node has passed the token on to the cluster. Returns False after a timeout."""
     due_s = time.monotonic() + 2.5 * LOOK_S
     while (is_left := (directory / FILE).exists()) and time.monotonic() < due_s:
         time.sleep(LOOK_S / 20)  # Another process removes the file.
@@ -73,7 +74,8 @@ def _read(file: Path) -> Token | None:
 
 
 async def _accepted(cluster: ClusterAccess, token: Token, gate: Gate) -> bool:
-    """Whether nothing is left to do for the token. Without a leader, the node tries again."""
+    """Asks group 0 to log the user and the token. Returns False if the node should retry, for example because
+    there is no leader."""
     access = gate.access()
     if USER in access.users and not access.is_administrator(USER):  # Its tokens must not gain rights.
         token = token._replace(user=f"{USER}-{token.id}")

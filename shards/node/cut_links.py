@@ -1,6 +1,6 @@
-"""Limits the harm of a link that is cut while both its ends still reach other nodes.
+"""Limits the harm of a partial network partition: a link is cut, but both its ends still reach other nodes.
 
-A node that misses a peer asks the others what they see. It learns two things:
+A node that cannot reach a peer asks the other nodes for their view. It learns two things:
 
 - Whether one of them reaches more nodes than it does. Then it hands its leaderships to that one, since the
   leaders of groups must reach each other, and every node must hear the leader of group 0.
@@ -8,8 +8,8 @@ A node that misses a peer asks the others what they see. It learns two things:
   serving a revoked token. The gate then sends all callers to other nodes until this node has caught up.
 
 A node may also miss such a change while all its links are up, for example if its disk is full or hangs. So
-whatever the cause, it asks too if its replica of group 0 cannot catch up with the leader. As long as the
-peers know the same users, it goes on serving.
+whatever the cause, it asks too if its replica of group 0 cannot catch up with the leader. It keeps serving as
+long as the peers know the same users.
 """
 
 from __future__ import annotations
@@ -34,14 +34,15 @@ from quorate.shards.replica.system.state import ClusterState, NodeState
 
 LOOK_S: Final = 1.0
 ASKED_MAX: Final = 8
-"""Peers that are asked at a time. They take turns."""
+"""The number of peers that are asked in one check. They take turns."""
 LOOKS_MIN: Final = 3
-"""A peer must reach more nodes so often in a row. Nodes notice a start or a stop at different times."""
+"""A peer gets the leaderships only after it has reached more nodes in this many consecutive checks, because
+nodes notice a start or a stop at different times."""
 Views = Mapping[NodeId, Mapping[str, Any]]
 
 
 class CutLinks:
-    """Asks the peers of one node."""
+    """The background job that compares this node's view with its peers'."""
 
     def __init__(
         self,
@@ -53,7 +54,7 @@ class CutLinks:
         clock: Clock,
         random: Random,
     ) -> None:
-        """``dial`` connects to this node, whose ``address`` that is."""
+        """``address`` is this node's address, and ``dial`` connects to it."""
         self._engine: Final = engine
         self._gate: Final = gate
         self._address: Final = address
@@ -62,9 +63,10 @@ class CutLinks:
         self._random: Final = random
         self._turn = 0
         self._wider: Final[Counter[NodeId]] = Counter()
-        """By peer: how often in a row it has reached more nodes than this one."""
+        """For each peer, the number of consecutive checks in which it reached more nodes than this one."""
         self._missed = 0
-        """The version of group 0 that has the change of users which this node has missed."""
+        """The version of group 0 that contains a change of users which this node has missed; 0 if there is
+        none."""
         self._digest: tuple[Access | None, bytes] = None, b""
 
     async def run(self) -> NoReturn:
@@ -81,15 +83,16 @@ class CutLinks:
             await self._check_access(views, lags=lags)
 
     def _may_lag(self) -> bool:
-        """False if the leader of group 0 has said that this node has its whole log, and all is applied. So an
-        idle cluster asks nothing."""
+        """Returns whether this node's replica of group 0 may be behind. It is not if the leader has said that
+        it has the whole log, and it has applied all of it. So an idle cluster sends no requests."""
         engine, peers = self._engine, self._engine.forwarding.connected_peers
         if engine.cluster is None or not peers:
             return False
         return not engine.groups[SYSTEM_GROUP].may_quiesce({engine.node, *peers})
 
     async def _catch_up(self) -> bool:
-        """Whether this node applies in time all that group 0 has committed so far."""
+        """Waits up to ``LOOK_S`` until this node has applied all that group 0 has committed so far. Returns
+        whether it has."""
         with trio.move_on_after(LOOK_S):
             return await self._gate.catch_up()
         return False
@@ -104,19 +107,19 @@ class CutLinks:
         return state is not None and self._reached(state, own) != self._reached(state, list(state.members))
 
     async def _ask(self, peers: Sequence[NodeId]) -> Views:
-        from quorate.router.client.client import attach  # which a node seldom needs
+        from quorate.router.client.client import attach  # A node seldom needs the client.
 
         views: dict[NodeId, Mapping[str, Any]] = {}
         is_cut = bool(self._engine.leaderships.heirs)
 
         async def ask(peer: NodeId) -> None:
-            with suppress(QuorateError):  # It has just gone, or its release does not know the question.
+            with suppress(QuorateError):  # The peer has just left, or runs an older release.
                 views[peer] = await client.admin("view", peer, self._engine.node, is_cut)
 
         self._turn = (self._turn + ASKED_MAX) % len(peers)
         in_turn = [*peers[self._turn :], *peers[: self._turn]]
         leader = self._engine.groups[SYSTEM_GROUP].leader_node
-        in_turn.sort(key=lambda peer: peer != leader)  # The others may lag as well.
+        in_turn.sort(key=lambda peer: peer != leader)  # Ask the leader first: the others may lag, too.
         attached = attach(
             [self._address], self._dial, name="links", clock=self._clock.monotonic_ms, random=self._random
         )
@@ -140,7 +143,8 @@ class CutLinks:
         engine.leaderships.heirs = heirs
 
     async def _check_access(self, views: Views, *, lags: bool) -> None:
-        """``lags``: this node has just failed to catch up."""
+        """Tells the gate whether this node has missed a change of users, roles or tokens. ``lags``: the node
+        has just failed to catch up."""
         newest = max(views.values(), key=lambda view: view["version"], default=None)
         if newest is None or not self._lacks_users_of(newest):
             # A later change may have undone the one that this node has missed.
@@ -166,7 +170,8 @@ class CutLinks:
         return 0 if shard_map is None else shard_map.version
 
     def _lacks_users_of(self, view: Mapping[str, Any]) -> bool:
-        """Whether a peer has a later version of group 0, with other users, roles or tokens."""
+        """Returns whether a peer's view has a later version of group 0 with different users, roles or
+        tokens."""
         if view["version"] <= self._version:
             return False
         access = self._gate.access()

@@ -1,5 +1,5 @@
-"""Carries out the effects of a round. Apart from the driver, since mypyc compiles only modules without
-async."""
+"""Carries out the effects of a round. This is separate from the driver so that it can be compiled: only
+modules without async code are."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.shards.runtime.process.faults import Contained, faults
 
 
 class PeerSender(Protocol):
-    """The multiplexer."""
+    """The part of the multiplexer that sends to peers."""
 
     def send(self, name: str, sections: Sequence[tuple[int, bytes]]) -> None:
         """Sends sections to a peer."""
@@ -24,7 +24,7 @@ class PeerSender(Protocol):
 
 
 class ClientSender(Protocol):
-    """The server of client connections."""
+    """The part of the client server that sends to clients."""
 
     def send(self, connection: int, frames: Sequence[bytes]) -> None:
         """Sends whole frames to a client."""
@@ -45,7 +45,8 @@ class EffectRunner:
         names: Mapping[NodeId, str],
         traced: Callable[[Sequence[TracedCall]], object] | None = None,
     ) -> None:
-        """``names`` has the names of all nodes, and changes with the cluster. ``traced`` makes spans."""
+        """``names`` maps node ids to names, and changes with the cluster. ``traced`` creates the spans of
+        traced calls."""
         self._traced: Final = traced
         self._peers: Final = peers
         self._clients: Final = clients
@@ -80,7 +81,7 @@ class EffectRunner:
         for note in effects.notes:
             log.warning(note)
         if effects.traced and self._traced is not None:
-            with Contained("making spans"):  # The program's own tracer provider may take them.
+            with Contained("making spans"):  # The program's own tracer provider may raise.
                 self._traced(effects.traced)
         for slow in effects.slow:
             log.warning("slow call", **slow)

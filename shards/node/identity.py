@@ -1,4 +1,5 @@
-"""Finds a starting node's place in its cluster: it is an initial member, or it joins, or it has joined."""
+"""Finds a starting node's identity in its cluster: as an initial member, by joining, or from an earlier
+join."""
 
 from __future__ import annotations
 
@@ -52,16 +53,17 @@ class Identity(NamedTuple):
     """The cluster's answer when this node joined. None for an initial member."""
 
     def peer_addresses(self, config: NodeConfig) -> dict[str, Address]:
-        """The addresses to dial until group 0 names others. The configuration overrides the admission."""
+        """Returns the peers' addresses to dial until group 0 names others. The configuration overrides the
+        admission."""
         members = () if self.admission is None else self.admission.nodes
         addresses = {info.name: text_address(info.peer_address) for info in members}
         return {name: address for name, address in addresses.items() if address} | dict(config.cluster)
 
 
 def check_restored_starts_alone(config: NodeConfig, directory: NodeRecord, store: Store) -> None:
-    """Raises :class:`StartError` at the first start of a restored node whose settings name other nodes. It is
-    the whole cluster, so they may have restored the same backup, and each would grant the same locks. Later
-    starts accept such settings, since other nodes may have joined by then."""
+    """Raises :class:`StartError` at the first start of a restored node whose settings name other nodes. A
+    restored node is a whole cluster. If the others have restored the same backup, each would grant the same
+    locks. Later starts accept such settings, since other nodes may have joined by then."""
     others = sorted(set(config.cluster) - {config.name})
     if directory.admission is None or not (others or config.join):
         return
@@ -85,7 +87,8 @@ def check_restored_starts_alone(config: NodeConfig, directory: NodeRecord, store
 async def find_identity(
     config: NodeConfig, platform: Platform, directory: NodeRecord, credentials: Credentials | None
 ) -> Identity:
-    """With ``--join``, this asks the cluster. Raises :class:`StartError` and :class:`NodeRemoved`."""
+    """Determines the node's id and addresses. With ``--join``, it asks the cluster. Raises
+    :class:`StartError` and :class:`NodeRemoved`."""
     boot_id = platform.random.randbytes(16)
     admission = await _admission(config, platform, directory, boot_id, credentials)
     if admission is None:
@@ -105,7 +108,7 @@ async def find_identity(
 
 
 def join_request(config: NodeConfig) -> JoinRequest:
-    """How this node describes itself to the members in ``--join``."""
+    """Returns the request in which this node describes itself to the members in ``--join``."""
     client, peer = address_text(config.advertise), address_text(config.cluster[config.name])
     given = config.labels or ()
     # Leaders refuse the calls of a state machine that a member lacks, from the member's admission on.
@@ -121,8 +124,9 @@ async def _admission(
     boot_id: bytes,
     credentials: Credentials | None,
 ) -> Admission | None:
-    """The first start with ``--join`` waits until the cluster admits the node. Later ones only take new
-    addresses from the members, and go on without them if no member answers."""
+    """Returns the node's admission, or None for an initial member. The first start with ``--join`` waits
+    until the cluster admits the node. Later starts only fetch new addresses from the members, and continue
+    without them if no member answers."""
     stored = None if directory.admission is None else decode_admission(directory.admission)
     if not config.join:
         return stored
@@ -218,7 +222,8 @@ def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: E
 
 
 def _warn_of_former_members(config: NodeConfig, engine: Engine) -> None:
-    """A recovered node starts with its old settings, so it cannot refuse those that name other nodes."""
+    """Warns if a recovered or restored node is the whole cluster, but its settings name other nodes. A
+    recovered node starts with its old settings, so it cannot refuse them."""
     state, others = engine.cluster, sorted(set(config.cluster) - {config.name})
     if state is None or RECOVERIES not in state.settings or not others:
         return

@@ -1,4 +1,4 @@
-"""The background jobs of a node. :func:`jobs_of` lists them, and each starts again if it fails."""
+"""The background jobs of a node. :func:`jobs_of` lists them, and each is restarted if it fails."""
 
 from __future__ import annotations
 
@@ -47,19 +47,20 @@ EXPIRY_S: Final = 1.0
 QUOTAS_S: Final = 5.0
 """How often the node checks whether the cluster has a quota, until it has one."""
 SPACE_S: Final = 0.25
-"""How often the node checks the disk's free space when there is little."""
+"""How often the node checks the disk's free space while it is low."""
 SPACE_REST_S: Final = 1.0
-"""The same when there is much, so that an idle node seldom wakes up."""
+"""How often the node checks the free space while there is plenty. An idle node should seldom wake up."""
 PROBE_MS: Final = 1000
-"""A disk that has been idle for this long gets a write. Otherwise an idle node would not know of a hang."""
+"""The node writes to a disk that has been idle for this long. Otherwise an idle node would not notice that
+its disk hangs."""
 HAND_OVER_PATIENCE_S: Final = 5.0
-"""Clients of a node whose disk is full wait for so long if other nodes may take over its groups."""
+"""How long a node with a full disk lets clients wait, while other nodes may take over its groups."""
 
 
 def jobs_of(
     parts: Parts, gateways: Sequence[GatewayUse]
 ) -> Iterator[tuple[str, Callable[[], Awaitable[object]]]]:
-    """The node's jobs in the order in which they start, each with its name for the log."""
+    """Yields the node's jobs in the order in which they start, each with its name for the log."""
     resources, files, engine, gate = parts.resources, parts.resources.files, parts.engine, parts.gate
     config, platform, space = resources.config, resources.platform, resources.storage.space
     yield "ending the work of refused callers", gate.run
@@ -83,8 +84,8 @@ def jobs_of(
 
 
 async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
-    """Tells the engine how much space is free, and has it probe an idle disk. The engine takes no new data
-    while the disk is almost full."""
+    """Tells the engine how much space is free, and asks it to probe an idle disk. The engine takes no new
+    data while the disk is almost full."""
     since = trio.current_time()
     # Writes use up the reserve of a small disk sooner.
     near_s = SPACE_S * max(0.1, space.reserve / RESERVE_BYTES_MAX)
@@ -114,7 +115,7 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
             try:
                 await trio.to_thread.run_sync(space.keep)
             except OSError as error:
-                if error.errno != errno.ENOSPC:  # Else it tries again when there is space.
+                if error.errno != errno.ENOSPC:  # ENOSPC is retried when there is space.
                     log.warning("no space can be kept for a full disk", reason=error.strerror)
                     space.keeps = False
         is_near = engine.disk.shortage or space.free < 4 * space.reserve
@@ -122,7 +123,8 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
 
 
 async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:
-    """Counts what namespaces use once any has a quota. Until then it does not import the code for that."""
+    """Waits until a namespace has a quota, and then counts the usage of namespaces. The code for that is
+    imported only then."""
     engine, store = parts.engine, parts.resources.storage.store
     while True:
         await trio.sleep(QUOTAS_S)
@@ -140,7 +142,7 @@ async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:
 
 async def log_expired_tokens(cluster: ClusterAccess) -> None:
     """Logs each token when it expires, on the node that leads group 0. Each node refuses an expired token by
-    its own clock. None deletes it: if the clock was wrong, the token is valid again once that is fixed."""
+    its own clock. No node deletes it: if the clock was wrong, the token is valid again once that is fixed."""
     last_s = time.time()
     while True:
         await trio.sleep(EXPIRY_S)
@@ -153,15 +155,15 @@ async def log_expired_tokens(cluster: ClusterAccess) -> None:
 
 
 async def keep_audit(audit: AuditFile) -> None:
-    """Writes now and then how often refusals were repeated."""
+    """Periodically writes the counts of repeated refusals to the audit log."""
     while True:
         await trio.sleep(AUDIT_S)
         audit.tick()
 
 
 def _refresh(credentials: Credentials, ports: Sequence[Gate | Mux]) -> tuple[bool, str]:
-    """Returns whether new files are in use, and why the present ones are not. A revocation counts even if the
-    node's own new certificate is refused."""
+    """Reloads changed certificate files. Returns whether new files are now in use, and the reason if the
+    files on disk are refused. A revocation takes effect even if the node's own new certificate is refused."""
     before = credentials.revoked
     try:
         return credentials.refresh(), credentials.fault
@@ -176,10 +178,13 @@ def _refresh(credentials: Credentials, ports: Sequence[Gate | Mux]) -> tuple[boo
 async def follow_files(
     credentials: Credentials, hosts: Sequence[str], ports: Sequence[Gate | Mux], news: CertificateNews
 ) -> None:
-    """Takes new certificates when their files change, and lets the ``ports`` close connections whose
-    certificates were revoked. Warns every day of those that are refused, are revoked, end soon, lack client
-    authentication, or do not name ``hosts``, the addresses that others use for this node. ``news`` always has
-    the latest warnings."""
+    """Reloads the certificates when their files change, and tells the ``ports`` to close connections whose
+    certificates were revoked.
+
+    Warns daily about certificates that are refused, are revoked, expire soon, lack client authentication, or
+    do not name ``hosts``, the addresses that others use for this node. ``news`` always has the latest
+    warnings.
+    """
     remind_at, previous = trio.current_time(), ""
     while True:
         is_new, fault = _refresh(credentials, ports)
@@ -195,7 +200,8 @@ async def follow_files(
 
 
 def _remind(files: Tls, hosts: Sequence[str], fault: str, news: CertificateNews) -> None:
-    """Updates and logs the warnings. While new files have a ``fault``, ``news`` describes the former ones."""
+    """Updates and logs the warnings. While new files have a ``fault``, ``news`` describes the previous files,
+    which stay in use."""
     if not fault:
         try:
             ends = certificate_ends(files)

@@ -17,7 +17,7 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.quotas import Kind
 
 FRESH_S: Final = 0.2
-"""Counts of waiting calls and watches serve all questions that come within this time."""
+"""How long the counts of waiting calls and watches are cached."""
 
 GatewayUse = Callable[[], tuple[PrimitiveId, int, int] | None]
 """Returns the key space of an etcd endpoint, with the watches and the waiting calls of its clients."""
@@ -44,8 +44,8 @@ class NamespaceUse:
         self._counted_s = float("-inf")
 
     def of(self, primitives: bytes, renew: bool) -> dict[str, int]:
-        """Adds up what ``primitives`` use, a row of :data:`PRIMITIVE` for each; see also
-        :meth:`StoredBytes.use`."""
+        """Returns the total usage of some primitives at this node, by kind. ``primitives`` has one
+        :data:`PRIMITIVE` row for each. :meth:`StoredBytes.use` explains ``renew`` and the other keys."""
         now = trio.current_time()
         if now >= self._counted_s + FRESH_S:
             self._counted_s = now
@@ -65,7 +65,7 @@ class NamespaceUse:
 
 
 def _waiting(groups: Mapping[GroupId, GroupDriver]) -> Counter[PrimitiveId]:
-    """The calls that wait in the groups led here, by primitive."""
+    """Counts the waiting calls of each primitive in the groups that this node leads."""
     found: Counter[PrimitiveId] = Counter()
     for driver in groups.values():
         applier, waiters = driver.applying.opened, driver.applying.waiters

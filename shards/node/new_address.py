@@ -1,7 +1,7 @@
 """Brings a joined node back into its cluster when its own address and those of its peers have changed.
 
-No node can then reach another at the address that group 0 has recorded. But a member in ``--join`` tells its
-name even without a leader, and once it has one, the addresses of all nodes.
+No node can then reach another at the address that group 0 has recorded. But a member in ``--join`` answers
+with its name even if it has no leader. Once it has a leader, it also sends the addresses of all nodes.
 """
 
 from __future__ import annotations
@@ -24,8 +24,9 @@ PAUSE_S_MAX: Final = 30.0
 
 
 async def announce_address(parts: Parts) -> None:
-    """If this node has a new peer address, asks the members in ``--join`` until group 0 has recorded it. A
-    majority can do that while another node still misses them all, so it goes on while a peer is absent."""
+    """If this node has a new peer address, contacts the members in ``--join`` until group 0 has recorded it.
+    A majority can record it while another node still cannot reach them, so this continues while a peer is
+    absent."""
     engine, config = parts.engine, parts.resources.config
     own = config.cluster[config.name]
 
@@ -33,7 +34,7 @@ async def announce_address(parts: Parts) -> None:
         nodes = () if engine.shard_map is None else engine.shard_map.nodes.values()
         return {info.id: text_address(info.peer_address) for info in nodes}
 
-    while engine.node not in recorded():  # noqa: ASYNC110  # It has yet to apply its own admission.
+    while engine.node not in recorded():  # noqa: ASYNC110  # Its admission is not applied yet.
         await trio.sleep(_LOOK_S)
     if recorded().get(engine.node) == own:
         return
@@ -51,7 +52,8 @@ async def announce_address(parts: Parts) -> None:
 
 
 async def _ask(parts: Parts, member: Address) -> None:
-    """Tells the multiplexer who is at that address, and where the other nodes are if the member knows."""
+    """Sends a join request to ``member``. Tells the multiplexer which node is at that address, and the other
+    nodes' addresses if the member knows them."""
     resources, hello = parts.resources, parts.peers.hello(Purpose.JOIN, "")
 
     def met(theirs: Hello, address: Address) -> None:
@@ -70,7 +72,7 @@ async def _ask(parts: Parts, member: Address) -> None:
             met=met,
         )
     except (StartError, NodeRemoved) as error:
-        # Whether a running node stops is for its own peers to say.
+        # Only warn: a running node stops only if its own peers refuse it.
         log.warning("a node in --join refuses this one", reason=str(error))
         return
     known = {} if parts.engine.shard_map is None else parts.engine.shard_map.nodes

@@ -11,9 +11,9 @@ A start has five steps. Each may raise ``StartError``, and no client or peer is 
 The node now *runs*. It is *ready* once its groups have leaders.
 
 The caller stops a node by cancelling it. But a planned stop needs a working node: it hands its leaderships
-over, and sends its clients away in parts. So the tasks run in a shielded scope, and only :func:`_leave` sees
-the cancellation. It does those two things, and then cancels the scope. A task that fails cancels the others
-directly, without a handover.
+over, and sends its clients to other nodes in batches. So the tasks run in a shielded scope, and only
+:func:`_leave` sees the cancellation. It does those two things, and then cancels the scope. A task that fails
+cancels the others directly, without a handover.
 
 ``bench/verify/streams`` runs this code with a seed. If you change the order in which tasks start or random
 numbers are drawn, the recorded seeds replay different runs.
@@ -72,7 +72,7 @@ class RunningNode(NamedTuple):
     serve: Callable[[socket.socket], None]
     """Serves the client at the other end of a connected socket; see :meth:`ClientServer.serve`."""
     waits_for: Callable[[], str]
-    """Says what the node needs before it can serve; empty if nothing."""
+    """Returns a description of what the node needs before it can serve, or ``""`` if it needs nothing."""
     cluster: ClusterAccess
     """The cluster's state as this node knows it."""
     name: str = ""
@@ -173,7 +173,8 @@ async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) 
 
 
 async def _identify(resources: Resources) -> Identity:
-    """A node that waits to join takes new certificates, since the cluster may refuse its present ones."""
+    """Calls :func:`find_identity`. While a node waits to join, it reloads its certificates, since the cluster
+    may refuse the current ones."""
     config, credentials = resources.config, resources.files.credentials
     find = partial(find_identity, config, resources.platform, resources.storage.directory, credentials)
     if credentials is None or not config.join:
@@ -239,7 +240,7 @@ async def _leave(parts: Parts, servers: Servers, serving: trio.CancelScope) -> N
 
 @contextmanager
 def _opened_files(config: NodeConfig) -> Iterator[NodeFiles]:
-    """Raises :class:`StartError`."""
+    """Loads the TLS credentials and opens the audit log, for a ``with`` block. Raises :class:`StartError`."""
     credentials = credentials_of(config)
     try:
         audit = None if config.audit is None else AuditFile(config.audit, config.name)

@@ -60,7 +60,7 @@ _WAIT_S: Final = 0.01
 _DISK_CHECK_S: Final = 0.5
 
 Beside = Callable[[RunningNode], Awaitable[None]]
-"""Runs beside the node, each time that it has started."""
+"""A task that runs beside the node, started anew with each run of the node."""
 
 
 async def run_on_database(
@@ -114,14 +114,14 @@ async def run_on_database(
 
 
 def _report_warnings(roles: Roles, files: NodeFiles) -> None:
-    """Puts the present problems of this process's certificates into its next report."""
+    """Adds the current warnings about this process's certificates to its next report."""
     warnings = tuple(files.certificates.warnings)
     roles.ports = Ports.decode(roles.settings.ports)._replace(warnings=warnings).encode()
 
 
 async def _run_roles(roles: Roles) -> None:
     try:
-        with trio.CancelScope(shield=True):  # The thread must run, even to find that the process stops.
+        with trio.CancelScope(shield=True):  # The thread must start even if the process is stopping.
             await trio.to_thread.run_sync(finish, roles.run(), thread_name="journal")
     except (Refused, Incompatible) as error:
         raise StartError(str(error)) from error
@@ -155,7 +155,8 @@ class _Tenure:
 
 
 class _Syncs(SyncRequests):
-    """The node's syncer. The thread of the roles outlives the node's poller, and must not call it then."""
+    """The node's syncer. The thread of the roles outlives the node's poller, so after :meth:`close` it must
+    not call into the poller."""
 
     __slots__ = ("_is_closed", "_lock")
 
@@ -222,7 +223,7 @@ class _Host:
 
     async def _hang_with_disk(self) -> None:
         """Blocks the event loop while a hung disk blocks the thread of the roles. No call can commit then,
-        and a standby takes over. But clients leave only a process that has fallen silent."""
+        and a standby takes over. Clients switch to it only if this process stops responding."""
         while True:
             await trio.sleep(_DISK_CHECK_S)
             with self._disk_in_use:
@@ -301,8 +302,8 @@ class _Platform:
 
 
 class _Identity:
-    """See :class:`quorate.shards.runtime.peers.bootstrap.NodeRecord`. The node is alone, so only its level
-    changes."""
+    """See :class:`quorate.shards.runtime.peers.bootstrap.NodeRecord`. The node is the only member, so only
+    its feature level ever changes."""
 
     def __init__(self, store: ShippingStore) -> None:
         identity = store.cache.identity

@@ -1,20 +1,22 @@
-"""Counts what namespaces with quotas use, on the node that leads group 0.
+"""Measures the usage of namespaces with quotas, on the node that leads group 0.
 
-It counts like any client, every ten seconds, so a namespace may exceed its quota by what is written
-meanwhile. When a namespace reaches a quota, or is below it again, this is recorded in group 0. Every leader
-refuses by that record, without counting anything itself.
+The node counts through an ordinary client, every ten seconds, so a namespace may exceed its quota by the
+writes between two counts. When a namespace reaches a quota, or drops below it again, the node records that in
+group 0. Every leader refuses requests based on that record, without counting anything itself.
 
 What counts, and what is refused:
 
-- Bytes are the present keys and values, and the leases of key spaces. Previous values in the history of
+- Bytes are the current keys and values, and the leases of key spaces. Previous values in the history of
   watches do not count. A limit of bytes has no effect until their first count is complete.
-- A full namespace takes a ``put`` or ``set`` that does not enlarge a value of a map, a sorted map or a
+- A full namespace accepts a ``put`` or ``set`` that does not enlarge a value of a map, a sorted map or a
   ``value``, and a new time to live there and in sets. It refuses new primitives, and all other changes of
   existing entries whatever their size, such as ``put_many``.
 - Consumers may have to write before they can remove anything. So a full namespace has a *reserve* for the
-  sessions that ask for it. It needs no right: it is bounded, and any writer can overshoot between two counts.
+  sessions that ask for it. Using the reserve needs no permission: it is bounded, and any writer can overshoot
+  between two counts.
 - At the limit of waiting calls, a free lock can still be taken.
-- At the limit of watches, those that begin at a position are permitted: clients resume with them.
+- At the limit of watches, a watch that begins at a position is permitted, because clients resume their
+  watches that way.
 
 Sessions have no quota, since a client has one session for all namespaces.
 """
@@ -50,16 +52,17 @@ COUNT_S: Final = 10.0
 """Pause between two counts."""
 COUNT_LIMIT_S: Final = 300.0
 RENEW_S: Final = 5.0
-"""The nodes may take this long to count again what has changed. Beyond that, their last counts are used."""
+"""How long to wait for the nodes to recount the partitions that have changed. After that, their previous
+counts are used."""
 ASK_S: Final = 0.25
 COUNTED_AT_ONCE: Final = 16
-"""Namespaces. A count mostly waits for the nodes."""
+"""The number of namespaces that are counted concurrently. A count mostly waits for the nodes."""
 PARTITIONS_ASKED: Final = 4096
-"""Partitions in one question to a node, which answers in a few milliseconds."""
+"""The number of partitions in one request to a node, which then answers in a few milliseconds."""
 PRIMITIVES_ASKED: Final = 4096
-"""Likewise primitives: a request has at most 64 KiB."""
+"""The number of primitives in one request, which must fit into 64 KiB."""
 CHANGE: Final = 0.05
-"""How much is used is recorded again when it has changed by this part of the quota."""
+"""The recorded usage is updated when it has changed by this fraction of the quota."""
 FREE: Final = frozenset(machine.NAME for machine in machines().values() if machine.IDLE_MS)
 """Types that the cluster removes when they are idle."""
 
@@ -71,7 +74,7 @@ class _Primitive(NamedTuple):
 
 
 async def _keys(handle: Any) -> int:
-    """The entries or elements that a primitive stores."""
+    """Returns the number of entries or elements that a primitive stores."""
     if isinstance(handle, WorkQueue):  # Its size leaves out the dead letters.
         stats = await handle.stats()
         return stats.ready + stats.delayed + stats.assigned + stats.dead
@@ -79,7 +82,7 @@ async def _keys(handle: Any) -> int:
 
 
 class QuotaMeter:
-    """Keeps the record of namespaces that have reached a quota."""
+    """Measures namespaces periodically, and records in group 0 which have reached a quota."""
 
     def __init__(
         self,
@@ -88,7 +91,7 @@ class QuotaMeter:
         cluster: ClusterAccess,
         used: dict[str, dict[str, int]],
     ) -> None:
-        """``dial`` connects to a node. ``used`` takes what each namespace uses, by kind."""
+        """``dial`` connects to a node. The meter stores each namespace's usage, by kind, in ``used``."""
         self._address: Final = address
         self._dial: Final = dial
         self._cluster: Final = cluster
@@ -119,7 +122,8 @@ class QuotaMeter:
             await self._record(namespace, {}, ())
 
     async def _count_each(self, due: Iterator[tuple[str, Mapping[str, int]]]) -> None:
-        """Counts the namespaces that no other task has taken. One that fails does not hold up the others."""
+        """Counts namespaces from ``due``, an iterator that several tasks share. A failed count does not hold
+        up the others."""
         for namespace, quota in due:
             if not self._cluster.leads_cluster:
                 return
@@ -133,7 +137,7 @@ class QuotaMeter:
         """Counts a namespace, and records which of its quotas it has reached."""
         salt = (await client.shard_map()).salt
         primitives, keys = [], 0
-        # The generator ends with the listing. It would stay open if a question below were cancelled.
+        # Finish the listing first: its generator would stay open if a request below were cancelled.
         for found in [found async for found in client.primitives()]:
             id = PrimitiveId(slot_of_name(salt, namespace, found.name), Revision(found.created))
             primitives.append(_Primitive(id, found.partitions))
@@ -146,7 +150,7 @@ class QuotaMeter:
         known = reached(self._cluster.settings).get(namespace, {})
         over = {}
         for kind, limit in quota.items():
-            # What could not be counted stays as it was.
+            # A kind that could not be counted keeps its recorded value.
             has = used.get(kind, known.get(kind))
             if has is None or (kind in used and has < limit):
                 continue
@@ -168,8 +172,8 @@ class QuotaMeter:
             await self._cluster.log(record)
 
     async def _ask(self, client: Client, primitives: list[_Primitive], *, stored: bool) -> dict[str, int]:
-        """Asks all nodes what the primitives use in the groups that they lead. Returns the sums that are
-        complete. ``stored``: also of the bytes that they store, which takes a while."""
+        """Asks all nodes for the usage of the primitives in the groups that they lead. Returns only the sums
+        that are complete. With ``stored``, it also counts the stored bytes, which takes a while."""
         questions = list(_questions(primitives))
         found = await self._sum(client, questions, renew=stored)
         latest = trio.current_time() + RENEW_S
@@ -201,7 +205,7 @@ class QuotaMeter:
 
 
 def _questions(primitives: list[_Primitive]) -> Iterable[bytes]:
-    """The primitives, in questions of limited size."""
+    """Encodes the primitives into requests of limited size."""
     rows: list[bytes] = []
     partitions = 0
     for one in primitives:
@@ -210,4 +214,4 @@ def _questions(primitives: list[_Primitive]) -> Iterable[bytes]:
         if partitions >= PARTITIONS_ASKED or len(rows) >= PRIMITIVES_ASKED:
             yield b"".join(rows)
             rows, partitions = [], 0
-    yield b"".join(rows)  # Also without any, since nodes then answer with zeros.
+    yield b"".join(rows)  # Even if it is empty, since nodes then answer with zeros.

@@ -1,8 +1,9 @@
-"""Notices a client that has seen more than the cluster's database has.
+"""Detects a database that was rolled back, from a client that has seen later revisions.
 
-A database that is set back by a snapshot of its disk looks like one that has only crashed. If no process has
+A database that was reset to a snapshot of its disk looks like one that has only crashed. If no process has
 survived either, only clients know. A client that reconnects names the revisions that it has seen. A node
-starts from everything that earlier ones have acknowledged, so its groups must have reached those by then.
+starts from all writes that earlier nodes have acknowledged, so its groups must have reached those revisions
+once it has caught up.
 """
 
 from __future__ import annotations
@@ -19,17 +20,17 @@ _STARTING: Final = "the node is still applying what the previous active process 
 
 
 class Rollbacks:
-    """Checks the greetings of one start of a node."""
+    """Checks the ``Hello`` of each client, for one run of a node."""
 
     def __init__(self, engine: Engine, found: Callable[[str], object]) -> None:
-        """``found`` gets a text for the operator."""
+        """``found`` is called with a message for the operator when a rollback is detected."""
         self._engine: Final = engine
         self._found: Final = found
         self._started: dict[int, int] | None = None
         """The revision of each group when the node had caught up."""
 
     def refusal(self, hello: Hello) -> str:
-        """Why the node must not serve this client now; empty if it may."""
+        """Returns the reason why the node must not serve this client now, or ``""`` if it may."""
         engine, seen = self._engine, hello.seen
         groups, shard_map = engine.groups, engine.shard_map
         if self._started is None and engine.ready and all(one.applied_inherited for one in groups.values()):

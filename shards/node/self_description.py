@@ -20,8 +20,8 @@ _NAMES_SHOWN: Final = 5
 
 
 class SelfDescription:
-    """See :class:`~quorate.shards.replica.interfaces.surroundings.Process`. The engine exists before the
-    other parts of the node, which are described from :meth:`begin` on."""
+    """Implements :class:`~quorate.shards.replica.interfaces.surroundings.Process`. The engine needs this
+    object before the node's other parts exist, so it describes those only after :meth:`begin`."""
 
     def __init__(self, config: NodeConfig, usage: Usage) -> None:
         self._config: Final = config
@@ -39,41 +39,43 @@ class SelfDescription:
         self._count = count
 
     def usage(self, groups: int) -> ResourceUse | None:
-        """The process's CPU time and memory."""
+        """Returns the process's CPU time and memory."""
         return self._usage.describe(groups)
 
     def cpu_ms(self) -> int:
-        """The CPU time that the process has used."""
+        """Returns the CPU time that the process has used."""
         return self._usage.cpu_ms()
 
     def queued_ms(self) -> int:
-        """How long the calling thread has waited for a CPU in all; 0 if the system does not tell."""
+        """Returns the total time that the calling thread has waited for a CPU, or 0 if the system does not
+        report it."""
         return self._usage.queued_ms()
 
     def report(self) -> dict[str, Any]:
-        """The node's part of a support bundle."""
+        """Returns the node's part of a support bundle."""
         return {} if self._node is None else report(self._config, self._node)
 
     def condition(self) -> NodeCondition:
-        """Its present condition, for dashboards."""
+        """Returns the node's current condition, for dashboards."""
         return {} if self._node is None else condition(self._node, self._dashboard)
 
     def database(self) -> Database | None:
-        """The database that keeps the cluster's data, and the processes on it."""
+        """Describes the database that keeps the cluster's data, and the processes on it. Returns None without
+        a database."""
         database = None if self._node is None else self._node.database
         return None if database is None else database.describe()
 
     def wall_s(self) -> float:
-        """The seconds since 1970, by which the gate ends tokens."""
+        """Returns the Unix time in seconds, by which the gate expires tokens."""
         return time.time()
 
     def refresh_database(self) -> None:
-        """Has the reports of the database's processes read again before the next sync ends."""
+        """Asks for the reports of the database's processes to be read again before the next sync ends."""
         if self._node is not None and self._node.database is not None:
             self._node.database.refresh_reports()
 
     def client(self, connection: int) -> str:
-        """The name that a connection's client has given."""
+        """Returns the name that a connection's client has given."""
         return "" if self._node is None else self._node.clients.name_of(connection)
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:

@@ -14,23 +14,24 @@ from quorate.shards.replica.interfaces.effects import TracedCall
 from quorate.shards.replica.interfaces.surroundings import Clock
 
 CALLS_A_SECOND_MAX: Final = 200
-"""Making the spans of a call takes a third of a millisecond. Further calls have only the client's."""
+"""The node creates spans for at most this many calls a second, since each takes a third of a millisecond.
+Further calls have only the client's spans."""
 
 
 class ServedSpans:
     """Makes the spans of traced calls, as children of the clients' spans."""
 
     def __init__(self, name: str, clock: Clock) -> None:
-        """``name``: the node's. Raises ValueError if the environment asks for an unknown exporter."""
+        """``name`` is the node's name. Raises ValueError if the environment asks for an unknown exporter."""
         self._clock: Final = clock
         self._name: Final = name
         self._tracer: Final = tracer((("service.name", "quorate"), ("service.instance.id", name)))
         self._second = 0
         self._made = 0
-        """Calls whose spans were made in the present second."""
+        """The number of calls that got spans in the current second."""
 
     def make(self, calls: Sequence[TracedCall]) -> None:
-        """Makes the spans of calls whose answers have just left."""
+        """Creates the spans of calls whose answers were just sent."""
         now_us = self._clock.monotonic_us()
         epoch_ns = time.time_ns() - now_us * 1000
         if now_us // 1_000_000 != self._second:

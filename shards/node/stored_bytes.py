@@ -1,7 +1,7 @@
 """Counts the bytes that partitions store, on the nodes that lead their groups.
 
-It reads the rows in the store, a slice at a time, and only those of partitions that have changed since. What
-counts is the present content: of the history, only the rows that hold present values.
+It reads the rows in the store, a slice at a time, and only those of partitions that have changed since their
+last count. It counts the current content, so a row of the history counts only if it holds a current value.
 """
 
 from __future__ import annotations
@@ -51,13 +51,14 @@ class _Count(NamedTuple):
     epoch: int
     """The epoch of the state that was read."""
     applied: int
-    """The last entry in it."""
+    """The index of the last entry that was applied to that state."""
     events: bytes | None
-    """The totals of the partition's history, which change with each event. The sizes of the tables that
-    grow without one follow. None: they do not show whether the partition has changed."""
+    """A fingerprint that shows whether the partition has changed: the totals of its history, which change
+    with each event, and then the sizes of the tables that grow without an event. None if the partition has no
+    such fingerprint."""
     is_settled: bool
-    """Whether this is the size until the next event. Key spaces still remove rows behind the last one, in
-    slices, when they are compacted: so theirs is settled once two counts agree."""
+    """Whether the size stays the same until the next event. A compacted key space still removes rows in
+    slices after its last event, so its size is settled only when two counts agree."""
 
 
 class StoredBytes:
@@ -70,9 +71,9 @@ class StoredBytes:
         self._groups: Final = groups
         self._store: Final = store
         self._counts: Final[dict[bytes, _Count]] = {}
-        """By target, see ``layout.TARGET``."""
+        """The last count of each partition, by its ``layout.TARGET``."""
         self._asked: Final[dict[bytes, float]] = {}
-        """When the leader of group 0 last asked for each of them."""
+        """When the leader of group 0 last asked for each partition."""
         self._due: Final[dict[bytes, GroupId]] = {}
         """The targets to count, in order, each with its group."""
         self._is_due = trio.Event()
@@ -84,9 +85,13 @@ class StoredBytes:
         """Types that count for no quota, since the cluster removes them when they are idle."""
 
     def use(self, primitives: bytes, renew: bool) -> dict[str, int]:
-        """Adds up the last counts of ``primitives``, a row of :data:`PRIMITIVE` for each. ``renew``:
-        counts those again that may have changed. ``partitions``: how many partitions are in groups led here;
-        ``uncounted``: how many of them have no count yet; ``due``: how many are to be counted again."""
+        """Adds up the last counts of some primitives. ``primitives`` has one :data:`PRIMITIVE` row for each.
+        With ``renew``, it also schedules a new count of the partitions that may have changed.
+
+        Besides the bytes, the result has ``partitions``, the number of their partitions in groups that this
+        node leads; ``uncounted``, how many of those have no count yet; and ``due``, how many wait for a new
+        count.
+        """
         now = trio.current_time()
         partitions = uncounted = due = size = 0
         for target, group in self._led(primitives):
@@ -106,7 +111,7 @@ class StoredBytes:
         return {"partitions": partitions, "uncounted": uncounted, "due": due, Kind.BYTES: size}
 
     def _led(self, primitives: bytes) -> Iterator[tuple[bytes, GroupId]]:
-        """The partitions in groups that this node leads, each with its group."""
+        """Yields the target and the group of each partition of ``primitives`` whose group this node leads."""
         shard_map, groups = self._cluster.shard_map, self._groups
         if shard_map is None:
             return
@@ -165,8 +170,9 @@ class StoredBytes:
 
 
 async def _sum(rows: StateView, prefix: bytes, *, live_only: bool = False) -> int:
-    """The size of the rows behind ``prefix``, without it. ``live_only``: they are events, and only those
-    count whose value is present. The latest come first, and each names the one whose value it replaced."""
+    """Returns the total size of the rows under ``prefix``, not counting the prefix. With ``live_only``, the
+    rows are events, and only those that hold a current value count. It reads them newest first, since each
+    event names the one that it replaced."""
     size = count = read = 0
     replaced: set[bytes] = set()
     for key, row in rows.scan(prefix + b"\0", after(prefix), reverse=live_only):

@@ -1,5 +1,5 @@
-"""Runs a node for a block of a program on asyncio. The node has a thread and an event loop of its own, and
-socket pairs connect the clients of the block to it.
+"""Runs a node for the ``async with`` block of an asyncio program. The node has a thread and an event loop of
+its own, and socket pairs connect the clients of the block to it.
 
 Nothing here starts a task, so a program that closes its event loop early leaves none behind.
 """
@@ -30,7 +30,7 @@ class AsyncioNode:
     """The node of a block. Entering the block waits until the node runs, and leaving it until the thread has
     ended. If the node fails, the task that entered the block is cancelled and the node's error raised.
 
-    The block may be left by another task than it was entered by, as test frameworks do.
+    One task may enter the block and another leave it, as in test frameworks.
     """
 
     def __init__(self, config: NodeConfig) -> None:
@@ -58,7 +58,7 @@ class AsyncioNode:
         self._thread.ready.result()
 
     async def dial(self, address: str) -> AsyncioLink:
-        """Connects a client to a node: to this one without a network."""
+        """Connects a client to the node at ``address``: to this node by a socket pair, to others by TCP."""
         if address == self.address:
             return await link_over(self._thread.connect())
         if self._credentials is not None:
@@ -66,7 +66,7 @@ class AsyncioNode:
         return await dial_tcp(address, CONNECT_SECONDS, self._credentials)
 
     def _done(self, future: Future[Any]) -> asyncio.Event:
-        """An event that is set when a future of the thread is done."""
+        """Returns an asyncio event that is set when a future of the node's thread is done."""
         event = asyncio.Event()
 
         def tell(_: object) -> None:
@@ -125,14 +125,14 @@ class AsyncioNode:
             raise cancelled
 
     def _node_ended(self, ended: Future[None]) -> None:
-        """Called in the node's thread."""
+        """Cancels the block if the node has failed. Called in the node's thread."""
         if ended.exception() is not None:
             with suppress(RuntimeError):  # The event loop is closed.
                 self._loop.call_soon_threadsafe(self._cancel)
 
     def _cancel(self) -> None:
-        """Cancels the block, again and again until it is left. asyncio ends only one wait at a time, and
-        calls that clean up in the block would wait for the failed node for ever."""
+        """Cancels the block's task repeatedly until it leaves the block. One cancellation in asyncio
+        interrupts only one await, and cleanup code in the block would wait for the failed node forever."""
         if self._task is not None and self._task.cancel():
             self._cancels += 1
             self._loop.call_later(CANCEL_AGAIN_S, self._cancel)
@@ -147,7 +147,7 @@ class _Stopper:
         self._owner: Final = threading.get_ident()
 
     def __call__(self) -> None:
-        """The time never comes."""
+        """Does nothing. The timer is never due, and exists only to keep this object alive."""
 
     def __del__(self) -> None:
         self._thread.stop()

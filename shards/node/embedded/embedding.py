@@ -137,12 +137,12 @@ class EmbeddedBlock(AbstractAsyncContextManager[Client]):
             )
 
         def __exit__(self, *_: object) -> None:
-            """Python asks for it before it calls ``__enter__``."""
+            """Exists because Python looks it up before it calls ``__enter__``."""
 
 
 @uninterrupted
 class _NodeAndClient(AbstractAsyncContextManager[Client]):
-    """Starts a node and then its client, and ends them in the other order."""
+    """Starts a node and then its client, and stops them in reverse order."""
 
     def __init__(self, config: NodeConfig, failed: Failed | None, client_of: ClientOf) -> None:
         self._config: Final = config
@@ -175,7 +175,8 @@ class LocalNode(Protocol):
         """Waits until the node serves clients."""
 
     async def dial(self, address: str) -> Any:
-        """Connects a client of the event loop to a node: to this one without a network."""
+        """Connects a client on this event loop to the node at ``address``. This node is reached without a
+        network."""
 
 
 def local_node(config: NodeConfig, failed: Failed | None = None) -> AbstractAsyncContextManager[LocalNode]:
@@ -184,7 +185,7 @@ def local_node(config: NodeConfig, failed: Failed | None = None) -> AbstractAsyn
     first."""
     if trio.lowlevel.in_trio_task():
         return _running_on_trio(config, failed)
-    # Programs on trio need not load asyncio.
+    # Imported here, so that trio programs need not load asyncio.
     from quorate.shards.node.embedded.asyncio_node import AsyncioNode
 
     return AsyncioNode(config)
@@ -198,7 +199,8 @@ def local_client(
     name: str | None = None,
     tracing: float | None = None,
 ) -> AbstractAsyncContextManager[Client]:
-    """A client that is connected to ``node`` without a network, and to other nodes by TCP."""
+    """Returns a context manager for a client that connects to ``node`` without a network, and to other nodes
+    by TCP."""
     return attach(
         [node.address],
         node.dial,

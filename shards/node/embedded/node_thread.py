@@ -1,6 +1,6 @@
 """Runs a node in a thread of its own, on an event loop of its own.
 
-Programs on asyncio and programs of plain threads have their embedded nodes here. A busy program then does not
+Programs that use asyncio or plain threads run their embedded nodes this way. A busy program then does not
 delay the node's heartbeats, and the node does not delay the program. Clients connect over socket pairs.
 """
 
@@ -35,10 +35,11 @@ class NodeThread:
         self._node: RunningNode | None = None
         self._is_stopping = False
         self.started: Final[Future[str]] = _uncancellable()
-        """The node's ``host:port`` for clients, once the store is open and the node listens. Otherwise the
-        error that :attr:`ended` has."""
+        """Resolves to the node's ``host:port`` for clients, once the store is open and the node listens.
+        Fails if the node ends before that."""
         self.ready: Final[Future[None]] = _uncancellable()
-        """Done once every local group has a leader and the node serves clients. Fails if it ends before."""
+        """Done once every local group has a leader and the node serves clients. Fails if the node ends before
+        that."""
         self.ended: Final[Future[None]] = _uncancellable()
         """Done once the node has ended and its store is closed. Has the error if the node could not start or
         had to stop; see :func:`~quorate.shards.node.node.run_node`."""
@@ -77,7 +78,8 @@ class NodeThread:
         self._thread.join()
 
     def _call(self, call: Callable[..., object], *arguments: Any) -> None:
-        """Runs ``call`` on the node's event loop, soon."""
+        """Schedules ``call`` on the node's event loop. Raises ConnectionRefusedError if the node does not
+        run."""
         token = self._token
         if token is not None and self.is_alive:  # In a forked child this would wake the parent's event loop.
             with suppress(trio.RunFinishedError):
@@ -104,7 +106,7 @@ class NodeThread:
 
     async def _main(self) -> None:
         self._token = trio.lowlevel.current_trio_token()
-        if self._is_stopping:  # Set before :meth:`stop` looks for the token, so one of both notices.
+        if self._is_stopping:  # stop() sets this before it reads the token, so no stop is missed.
             return
         status: Any = SimpleNamespace(started=self._begin)  # Used as a trio.TaskStatus.
         with self._scope:
@@ -129,14 +131,14 @@ class NodeThread:
 
 
 def _uncancellable() -> Future[Any]:
-    """A future that none of its waiters can cancel."""
+    """Returns a future that its waiters cannot cancel."""
     future: Future[Any] = Future()
     future.set_running_or_notify_cancel()
     return future
 
 
 _running: Final[WeakSet[NodeThread]] = WeakSet()
-"""The nodes whose threads have started. A thread that runs keeps its node."""
+"""The nodes whose threads have started. A running thread keeps its node in this weak set."""
 
 
 @atexit.register

@@ -1,4 +1,4 @@
-"""Finds and revokes the leases of key spaces that may stand for locks, as those of etcd's clients do."""
+"""Finds and revokes the leases of key spaces that may back locks, as in etcd's clients."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from quorate.primitives.types.kv.machine import KvMachine
 from quorate.shards.replica.interfaces.store import StateView, StoreDamaged
 
 TTL_MS_MAX: Final = 300_000
-"""Longer leases make data expire, such as the events of Kubernetes, which last an hour."""
+"""A lease longer than this is assumed to expire data, not to back a lock. For example, Kubernetes keeps
+events for an hour."""
 _TABLES: Final = {
     EtcdMachine.TYPE: (etcd_leases.LEASES, etcd_leases.ttl_ms_of, etcd_leases.revoke),
     KvMachine.TYPE: (kv_leases.LEASES, kv_leases.ttl_ms_of, kv_leases.revoke),
@@ -21,7 +22,8 @@ _TABLES: Final = {
 
 
 def _leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float) -> Iterator[tuple[int, int]]:
-    """The id and the time to live of a partition's leases up to that length. A session's lease has 0."""
+    """Yields the id and the time to live of each lease of a partition that lasts at most ``ttl_ms_max``. A
+    session's lease has a time to live of 0."""
     if type_ in _TABLES:
         table, ttl_ms_of, _ = _TABLES[type_]
         for key, row in state.scan(prefix + bytes((table,)), prefix + bytes((table + 1,))):
@@ -30,15 +32,16 @@ def _leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float) -> I
 
 
 def longest_ttl_ms(state: StateView, type_: int, prefix: bytes) -> int:
-    """The longest such lease of the partition whose rows have this prefix; 0 if it has none."""
+    """Returns the longest time to live, up to ``TTL_MS_MAX``, among the leases of the partition whose rows
+    have this prefix; 0 if there is none."""
     return max([ttl_ms for _, ttl_ms in _leases(state, type_, prefix, TTL_MS_MAX)], default=0)
 
 
 def revoke_short(
     applier: Applier, state: StateView, type_: int, prefix: bytes, waited_s: float, flush: Callable[[], None]
 ) -> None:
-    """Revokes such leases of a partition, and any others of up to ``waited_s``, in the order of their ids.
-    ``flush`` writes the applier's changes. Raises :class:`StoreDamaged`."""
+    """Revokes a partition's leases whose time to live is at most ``TTL_MS_MAX`` or at most ``waited_s``, in
+    the order of their ids. ``flush`` writes the applier's changes. Raises :class:`StoreDamaged`."""
     for lease, _ in list(_leases(state, type_, prefix, max(TTL_MS_MAX, 1000 * waited_s))):
         _, _, revoke = _TABLES[type_]
         if not applier.run_offline(prefix, revoke, lease):

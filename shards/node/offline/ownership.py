@@ -1,4 +1,4 @@
-"""Which slots a stored replica has, and how it gives up those that another group has."""
+"""Finds the slots that a stored replica owns, and removes those that belong to another group."""
 
 from __future__ import annotations
 
@@ -24,13 +24,14 @@ from quorate.raftgroup.types import Entry, EntryKind
 from quorate.shards.replica.interfaces.store import StoreDamaged
 
 _NO_MOVE: Final = (1 << 63) - 1
-"""The number of the move by which a group gives up slots that another one has."""
+"""The id of the artificial move by which a group drops slots that belong to another group."""
 _ARRIVED: Final = 1 << 32
-"""Stands for the epoch of a slot that comes with an entry: above all others."""
+"""The epoch assumed for a slot that an unapplied entry activates. It is higher than any real one."""
 
 
 def slots_after(applier: Applier, entries: Iterable[Entry]) -> dict[int, int]:
-    """The slots that a group owns after these entries, with their epochs. Applying them would need writes."""
+    """Returns the slots that a group owns after these entries, with their epochs. It does not apply the
+    entries, since that would write to the store."""
     slots = applier.slots.owned()
     frozen = {move: one.slots for move, one in applier.slots.frozen.items()}
     for record in _moves(entries):
@@ -59,8 +60,8 @@ def _moves(entries: Iterable[Entry]) -> Iterator[Move]:
 def keep_only(
     applier: Applier, kept: Container[int], flush: Callable[[], None], *, spared: Container[int] = ()
 ) -> None:
-    """Ends a group's moves but the ``spared`` ones, and deletes its other slots. ``flush`` writes the
-    applier's changes."""
+    """Aborts a group's outgoing moves except the ``spared`` ones, and deletes its slots that are not in
+    ``kept``. ``flush`` writes the applier's changes."""
     for move, frozen in list(applier.slots.frozen.items()):
         if move not in spared:
             apply_whole(applier, [encode_move(Move(MoveStep.THAW, move, frozen.attempt, 0, b""))])

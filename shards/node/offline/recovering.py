@@ -1,11 +1,11 @@
 """Makes a surviving node the whole cluster, after the others were lost for good. The node must not run.
 
 The node becomes the only voter of every group, with all entries of its logs: it cannot tell which of them
-were committed. If the stores of other nodes have survived, too, it takes over each group from the one that
-has the most of it. Slots may have moved between the moments at which these replicas stopped, so that none of
-them has them. An older replica that still does becomes a group of its own, with only these slots. Slots that
-no store has begin again, empty. Revisions, fencing tokens, ids and queue positions go on above all that the
-cluster ever handed out: they continue from the time of day, which grows faster than any group can count.
+were committed. If the stores of other nodes have survived, too, it takes each group from the store with the
+most recent log. These replicas stopped at different moments, so a slot that moved in between may be in none
+of them. An older replica that still has such slots becomes a group of its own, with only these slots. Slots
+that no store has start empty. Revisions, fencing tokens, ids and queue positions continue above all that the
+cluster ever handed out: they are derived from the wall clock, which grows faster than any group can count.
 
 The cluster gets a new id. So a lost node that starts again after all cannot disturb it.
 """
@@ -63,12 +63,13 @@ _FIRST_TERM: Final = Term(1)
 _ERA_S: Final = 1_704_067_200
 """The beginning of 2024. The clock must be right to the hour, not to the second."""
 _REVISION_BITS: Final = 23
-"""A second counts for eight million revisions. Until 2058, floats of other languages can hold them."""
+"""One second of the clock equals eight million revisions. Until 2058, revisions fit exactly into the 64-bit
+floats of other languages."""
 _RAISED: Final = {
     IdGeneratorMachine.TYPE: id_generator_machine.raised,
     queue_machine.QueueMachine.TYPE: queue_machine.raised,
 }
-"""By type: what raises the numbers in the one row of its table 0."""
+"""For each type that hands out numbers: the function that advances them in the single row of its table 0."""
 
 
 class Remains(NamedTuple):
@@ -77,27 +78,28 @@ class Remains(NamedTuple):
     group: GroupId
     slots: int
     voter: bool
-    """Whether its replica was a voter. If not, it may lack more."""
+    """Whether the replica was a voter. A non-voter may lack more writes."""
     term: Term
     last: Index
     """Its last log entry. Of several survivors, the one with the highest term and entry lost the least."""
     is_lost: bool
     """Whether no store has a replica of the group."""
     source: str = ""
-    """The name of the store that has the most of it; empty for the node's own."""
+    """The name of the store with the group's most recent log; empty for the node's own."""
     former: GroupId | None = None
-    """For a new group: the one whose older replica it is."""
+    """For a group that the recovery creates from an older replica: the group of that replica."""
 
 
 def first_revision(last: int, time_s: float) -> int:
-    """The revision with which a cluster goes on at ``time_s``, if ``last`` is the highest one left."""
+    """Returns the first revision after a recovery at the Unix time ``time_s``. ``last`` is the highest
+    surviving revision."""
     of_clock = int((time_s - _ERA_S) * (1 << _REVISION_BITS))
     return after_loss(last, of_clock)
 
 
 def sole_replica(identity: ReplicaIdentity, epoch: int) -> StoredReplica:
-    """A replica that is its group's only member, with a state that its log does not explain. The log begins
-    behind a first entry, so that new members get the state by a snapshot."""
+    """Returns a replica that is its group's only member, for a state that did not come from its log. The log
+    begins after index 1, so that new members get the state by a snapshot."""
     first = Index(1)
     return StoredReplica(
         identity, Membership((identity.replica,)), HardState(_FIRST_TERM, NOBODY, first), first, epoch
@@ -105,13 +107,14 @@ def sole_replica(identity: ReplicaIdentity, epoch: int) -> StoredReplica:
 
 
 def store_replica(batch: Batch, stored: StoredReplica) -> None:
-    """Stores what :func:`sole_replica` returned."""
+    """Adds a replica from :func:`sole_replica` to a batch."""
     batch.cut_log(stored.identity.group, stored.applied, _FIRST_TERM, keep=False)
     batch.create(stored)
 
 
 def rows_under(state: StateView, prefixes: Iterable[bytes]) -> Iterator[tuple[bytes, bytes, bytes]]:
-    """The prefix, key and value of each row that has one of the prefixes, of which none begins with another.
+    """Yields the prefix, key and value of each row under one of ``prefixes``. No prefix may begin with
+    another.
 
     A seek may read megabytes, if large values follow, and most slots are empty. So this seeks no prefix that
     the previous scan has already passed."""
@@ -129,8 +132,8 @@ def rows_under(state: StateView, prefixes: Iterable[bytes]) -> Iterator[tuple[by
 
 
 def instances(state: StateView, slots: Iterable[int]) -> Iterator[tuple[int, bytes]]:
-    """The type of each partition in the slots of a group, and what the keys of its rows begin with before the
-    table."""
+    """Yields the type of each partition in these slots, and the prefix of its rows' keys, up to the table
+    number."""
     for prefix, key, instance in rows_under(state, (host_prefix(slot, HostTable.INSTANCE) for slot in slots)):
         yield instance[0], key[:2] + key[len(prefix) :]
 
@@ -149,7 +152,8 @@ def _end(store: Store, stored: StoredReplica) -> tuple[Term, Index]:
 
 
 def read_state(store: Store) -> ClusterState | None:
-    """The cluster's state after the last entry in a store's log; None if it has none. Writes nothing."""
+    """Returns the cluster's state after the last entry in a store's log of group 0, or None if the store has
+    no such state. Writes nothing."""
     stored = next((one for one in store.replicas() if one.identity.group == SYSTEM_GROUP), None)
     if stored is None:
         return None
@@ -164,12 +168,14 @@ def read_state(store: Store) -> ClusterState | None:
 
 
 def sole_admission(cluster_id: bytes, node: NodeInfo, replica: ReplicaId) -> bytes:
-    """The encoded admission of a node that is the whole cluster. ``replica`` is its replica of group 0."""
+    """Encodes the join record that makes ``node`` the cluster's only member. ``replica`` is its replica of
+    group 0."""
     return encode_admission(Admission(cluster_id, node.id, replica, ((replica, node.id),), (node,)))
 
 
 class Survivor:
-    """The store of a surviving node, and those of others."""
+    """Recovers a cluster in the store of a surviving node, and reads the stores of other survivors for
+    that."""
 
     def __init__(
         self,
@@ -179,10 +185,10 @@ class Survivor:
         others: Mapping[str, Store] = MappingProxyType({}),
         name: str = "",
     ) -> None:
-        """Changes nothing. ``pause`` waits a moment, for a store that is behind. ``others``: stores of other
-        nodes by name, which are only read. ``name``: the node's name. With it, ``store`` may be a new one
-        that replaces a damaged store. Raises :class:`StoreDamaged` if a node does not know its cluster, or
-        belongs to another one."""
+        """Reads the stores, and changes nothing. ``pause`` is called before a write that the busy store has
+        refused is retried. ``others``: stores of other nodes by name, which are only read. ``name``: the
+        node's name. With it, ``store`` may be a new one that replaces a damaged store. Raises
+        :class:`StoreDamaged` if a node does not know its cluster, or belongs to another one."""
         self._store: Final = store
         self._pause: Final = pause
         self._stores: Final = {"": store, **others}
@@ -192,7 +198,7 @@ class Survivor:
         if is_new:
             del states[""]
         self.earlier: Final[list[str]] = []
-        """Names of stores from before the node was recovered. They are not read."""
+        """The names of stores that date from before an earlier recovery of this node. They are ignored."""
         first = next(iter(states.values()))
         cluster_id = None if first is None else first.shard_map.cluster_id
         for key, state in states.items():
@@ -204,7 +210,7 @@ class Survivor:
             elif cluster_id != state.shard_map.cluster_id:
                 raise StoreDamaged(f"{key} belongs to another cluster")
         self._sources: Final = self._best()
-        """By group: the name of the store that has the most of it, and its replica there."""
+        """For each group: the name of the store with its most recent log, and its replica there."""
         state = states[self._sources[SYSTEM_GROUP][0]]
         nodes = [] if state is None else sorted(state.shard_map.nodes.values())
         mine = [
@@ -226,7 +232,7 @@ class Survivor:
         for source, stored in self._sources.values():
             self.missing.difference_update(self._slots_of(source, stored))
         self._older: Final[dict[GroupId, set[int]]] = {}
-        """The slots of each new group that an older replica becomes."""
+        """For each new group that is made from an older replica: the slots that it keeps."""
         self._add_older()
         self._committed: Final[set[bytes]] = set()
         """The attempts at transactions across groups whose decision rows have survived."""
@@ -272,7 +278,7 @@ class Survivor:
         self.missing.difference_update(best)
 
     def remains(self) -> list[Remains]:
-        """Describes the surviving replica of each group."""
+        """Describes the surviving replica of each group, and the groups that are lost."""
         found, owners = [], list(self.state.shard_map.owners)
         for group, taken in self._older.items():
             for slot in taken:
@@ -296,8 +302,8 @@ class Survivor:
         self, cluster_id: bytes, time_s: float, known: Mapping[GroupId, int] = MappingProxyType({})
     ) -> int:
         """Makes the node the whole cluster, which gets the id ``cluster_id``. Returns its incarnation. After
-        an interruption it must be repeated before the node starts. ``known``: the last revision that is left
-        of the old cluster, by group; by default that of the group's state."""
+        an interruption it must be repeated before the node starts. ``known`` has the old cluster's last
+        surviving revision in each group; the default is the revision of the group's state."""
         last = max(
             self._applier(stored, store).revision
             for store in self._stores.values()
@@ -333,13 +339,14 @@ class Survivor:
         records = [record] if is_known else [record, node_record(self.info)]
         if self.state.settings.get(Setting.PAUSED):  # The nodes that join would get no replicas.
             records.append(setting_record(Setting.PAUSED, None))
-        # Last, since everything before can be repeated.
+        # Group 0 comes last, since every earlier step can be repeated.
         keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], records=records)
         return incarnation
 
     def revoke_leases(self, lock_wait_s: float | None) -> None:
-        """After :meth:`recover`: revokes the leases that the command waits out, with their keys. A holder may
-        have handed over in the lost writes, and would otherwise renew its lease and lead again."""
+        """Revokes the short leases of key spaces, whose expiry the command waits for, with their keys. Call
+        it after :meth:`recover`. A holder may have handed over in the lost writes, and would otherwise renew
+        its lease and lead again."""
         for stored in self._store.replicas():
             state = self._store.state(stored.identity.group, stored.epoch)
             with closing(self._applier(stored, self._store)) as applier:
@@ -357,7 +364,7 @@ class Survivor:
 
     def _drop_foreign(self, owners: list[int]) -> None:
         """Deletes a group's copy of slots that moved to another one after its replica had stopped. The group
-        would refuse to take them again. Moves that are under way go on."""
+        would refuse to take them again. Moves that are under way continue."""
         for stored in self._store.replicas():
             group = stored.identity.group
             if group == SYSTEM_GROUP:
@@ -374,7 +381,7 @@ class Survivor:
         self._write(batch)
 
     def _identities(self) -> dict[GroupId, ReplicaId]:
-        """The node's replica of each group that has survived: its own, or a new one."""
+        """Returns the node's replica id in each surviving group: its existing one, or a new one."""
         replicas = {group: stored.identity.replica for group, stored in self._own.items()}
         following = max(self.state.next_replica, max(replicas.values(), default=0) + 1)
         new = [group for group in self._sources if group not in replicas]
@@ -384,7 +391,7 @@ class Survivor:
         self, replicas: dict[GroupId, ReplicaId], owned: dict[int, tuple[int, int]], revision: int
     ) -> tuple[list[int], list[int]]:
         """Creates the groups that are lost, adds them to ``replicas``, and returns the owner and epoch of
-        every slot. The groups' own states say which slots they own, except for those on their way."""
+        every slot. The groups' own states say which slots they own, except for slots that are moving."""
         shard_map = self.state.shard_map
         owners, epochs = list(shard_map.owners), list(shard_map.epochs)
         new_epoch = 1 + max(epochs)
@@ -479,8 +486,9 @@ class Survivor:
         return slots
 
     def _note_lost(self, stored: StoredReplica, slots: list[int], last: int, first: int) -> None:
-        """Makes key spaces refuse the revisions after the ``last`` one that is left, and primitives skip the
-        numbers that they handed out then. Programs may know them."""
+        """Makes key spaces refuse the lost revisions between ``last`` and ``first``, and makes primitives
+        skip the numbers that they may have handed out in them. Programs may still know those revisions and
+        numbers."""
         group, batch = stored.identity.group, self._batch()
         state = self._store.state(group, stored.epoch)
         for type_, prefix in instances(state, slots):
@@ -500,8 +508,8 @@ class Survivor:
         self._write(batch)
 
     def _skip_ids(self, batch: Batch, stored: StoredReplica, slots: list[int], first: int) -> None:
-        """Makes the generators that will be created in these slots skip ids, and etcd's key spaces skip
-        revisions. They may have existed, too."""
+        """Makes id generators and etcd key spaces that are created in these slots later start at a high
+        number. A primitive of the same name may have existed in the lost writes."""
         group = stored.identity.group
         state = self._store.state(group, stored.epoch)
         kinds = (
@@ -517,13 +525,13 @@ class Survivor:
                 batch.put_state(group, stored.epoch, key, raised(row, first))
 
     def _copy(self, stored: StoredReplica, identity: ReplicaIdentity, source: Store) -> StoredReplica:
-        """Copies the state of a replica. Until it becomes valid, the node's own replica of the group, if
-        there is one, stays as it is."""
+        """Copies the state of a replica from ``source`` into a new epoch of the node's store. The node's own
+        replica of the group, if it has one, stays unchanged until the caller switches to the copy."""
         group, own = identity.group, self._own.get(identity.group)
         epoch = _FIRST_STATE if own is None else max(own.epoch, own.epoch_used) + 1
         batch = self._batch()
         if own is None:
-            batch.drop_state(group, epoch)  # Of an interrupted recovery.
+            batch.drop_state(group, epoch)  # An interrupted recovery may have left rows.
         else:
             batch.use_epoch(group, epoch)
         self._write(batch)

@@ -1,8 +1,8 @@
 """Ends the transactions across groups that were under way in a backup, or in the stores of survivors.
 
 A reservation runs its steps if any group has a decision row for it, and is dropped otherwise. The groups of a
-backup fit together (``ops/backups/cuts.py``), so that leaves all of a transaction or none. Survivors have
-stopped at different moments, and may leave half of one.
+backup are consistent with each other (``ops/backups/cuts.py``), so this rule applies all of a transaction or
+none of it. Surviving nodes have stopped at different moments, so a recovery may apply only part of one.
 
 The decision rows stay, so an interrupted recovery can be repeated. The running cluster forgets them.
 """
@@ -18,7 +18,7 @@ from quorate.shards.node.offline.ownership import apply_whole
 
 
 def committed_in(applier: Applier) -> set[bytes]:
-    """The ids of the attempts for which a group has decision rows."""
+    """Returns the ids of the attempts for which a group has decision rows."""
     return {attempt for decided in applier.across.decisions.values() for attempt in decided}
 
 

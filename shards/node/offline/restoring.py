@@ -1,10 +1,10 @@
 """Builds the store of a node from a backup. The node is then the whole cluster, and others can join it.
 
 The groups keep their numbers and their slots. Sessions end, and so do moves of slots. The groups were not
-read at the same moment, so a slot on its way may be in two of them; then the later owner keeps it.
-Transactions across groups end first; see ``reservations.py``.
+read at the same moment, so a moving slot may be in two of them; then the later owner keeps it. Transactions
+across groups end first; see ``reservations.py``.
 
-The rest is a recovery (see ``recovering.py``): numbers continue from the time of day, and short leases end.
+The rest is a recovery (see ``recovering.py``): numbers continue from the wall clock, and short leases end.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ Rows = Iterable[tuple[bytes, bytes]]
 
 _SESSIONS_A_STEP: Final = 1000
 _SETTLING_S: Final = 0.1
-"""Reservations get the revisions of this time before the new cluster's first one."""
+"""Settling reservations uses the revisions for this long before the new cluster's first revision."""
 
 
 class Wishes(NamedTuple):
@@ -57,7 +57,7 @@ class Wishes(NamedTuple):
 
 
 class Restored(NamedTuple):
-    """The outcome."""
+    """The result of a restore."""
 
     node: int
     replica: int
@@ -65,9 +65,9 @@ class Restored(NamedTuple):
     cluster_id: bytes
     incarnation: int
     sessions: int
-    """Sessions that ended."""
+    """The number of sessions that the restore has ended."""
     tokens: int
-    """Tokens that are valid again, as they were at the time of the backup."""
+    """The number of access tokens that are valid again, as at the time of the backup."""
     lease_ms: int
     """The longest lease that the old cluster is known to have granted."""
     etcd: list[str]
@@ -75,16 +75,16 @@ class Restored(NamedTuple):
 
 
 def slots_missing(owned: Iterable[Iterable[int]]) -> list[int]:
-    """The slots that no group of a backup has."""
+    """Returns the slots that no group of a backup owns."""
     found = {slot for slots in owned for slot in slots}
     return [slot for slot in range(SLOTS) if slot not in found]
 
 
 class Restoring:
-    """Fills an empty store."""
+    """Fills an empty store from a backup."""
 
     def __init__(self, store: Store, pause: Callable[[], None]) -> None:
-        """``pause`` waits a moment, for a store that is behind."""
+        """``pause`` is called before a write that the busy store has refused is retried."""
         self._store: Final = store
         self._pause: Final = pause
         self._epochs: Final[dict[GroupId, int]] = {}
@@ -99,7 +99,8 @@ class Restoring:
         """The state machine of the last applier of group 0."""
 
     def begin(self, group: GroupId) -> None:
-        """Begins with a group's rows. If it had some already, they were read too early and are deleted."""
+        """Prepares for a group's rows. Rows that the group already has were read too early, and are
+        deleted."""
         previous = self._epochs.get(group, 0)
         if previous:
             self.drop(group)
@@ -160,7 +161,8 @@ class Restoring:
     # --- Groups -------------------------------------------------------------------------------------
 
     def _owners(self) -> dict[int, tuple[int, GroupId]]:
-        """The epoch and the group of each slot, by the groups' own states. Also collects their decisions."""
+        """Returns the epoch and the owner of each slot, according to the groups' own states. Also collects
+        their decisions on transactions across groups."""
         owners: dict[int, tuple[int, GroupId]] = {}
         for group in self._epochs:
             if group != SYSTEM_GROUP:
@@ -195,8 +197,8 @@ class Restoring:
     # --- Group 0 ------------------------------------------------------------------------------------
 
     def _admit(self, name: str, store_id: bytes, wishes: Wishes) -> int:
-        """Adds the node to the cluster's state, whose own nodes are lost, and notes the wishes. Returns the
-        number of tokens."""
+        """Adds the node to the cluster's state, marks the backup's nodes as lost, and applies ``wishes``.
+        Returns the number of tokens."""
         applier = self._applier(SYSTEM_GROUP)
         state = self._cluster(applier)
         records = [level_record(max(LEVEL, state.level))]
@@ -220,7 +222,8 @@ class Restoring:
         return len(state.access.tokens)
 
     def _resize(self, state: ClusterState, wanted: int) -> Iterator[bytes]:
-        """Creates groups, or has the cluster empty and remove some. Their slots move once the node runs."""
+        """Yields the records that create groups, or that mark some for removal, until there are ``wanted``.
+        The slots move once the node runs."""
         for setting in state.settings:
             if setting.startswith(Setting.EMPTY) or setting == Setting.AUTO_GROUPS:
                 yield setting_record(setting, None)
