@@ -44,6 +44,13 @@ def test_users_roles_and_tokens_are_set_listed_and_removed(run: Run, tmp_path: P
     assert run("role", "remove", "shop")[0] == 0
 
 
+def test_a_role_without_rights_is_listed(run: Run) -> None:
+    run("role", "set", "unused", "none")
+    rows = json.loads(run("role", "ls", "-w", "json")[1])
+    assert [one["right"] for one in rows if one["role"] == "unused"] == ["none"]
+    assert run("role", "remove", "unused")[0] == 0
+
+
 def test_a_token_that_has_expired_is_refused_and_stays_until_it_is_revoked(run: Run, tmp_path: Path) -> None:
     run("user", "set", "carl", "admin")
     file, valid = tmp_path / "short", tmp_path / "lasting"

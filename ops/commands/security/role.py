@@ -95,7 +95,7 @@ async def set_(
 
 @app.command
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
-    """List the rights of all roles."""
+    """List the rights of all roles. A role without rights has one row with the right none."""
     async with reading(common) as client:
         rights = await access_rows(partial(administer, client), "roles")
     write_rows(common.write, _RIGHTS, [{**one, "names": _names(one)} for one in rights])

@@ -55,6 +55,8 @@ TOKEN_ID: Final = re.compile(r"[a-z0-9]{8,32}")
 _HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,5},t=\d,p=[1-4]\$[\w+/]{16,64}\$[\w+/]{22,99}", re.ASCII)
 """Matches Argon2id hashes whose cost parameters let a node verify a token in a fraction of a second."""
 _TYPES: Final = {name: number for number, name in NAMES.items() if number > Type.SYSTEM}
+_NOTHING: Final = EVERYTHING._replace(right=Right.NONE)
+"""Stands for a role without rights in a listing."""
 _LOCKED_OUT: Final = (
     "no administrator could get in after that: first give the role admin to another user with a valid token"
 )
@@ -314,7 +316,8 @@ def _roles(access: Access) -> Mapping[str, tuple[Grant, ...]]:
 
 def _rows(access: Access, listed: str, behind: str) -> Iterator[tuple[str, list[Any]]]:
     """Yields (key, dicts that describe it) for each user, role or token, as ``listed`` selects. The key is a
-    name or a token id. A role has one dict for each of its rights.
+    name or a token id. A role has one dict for each of its rights, or one with the right
+    ``none``.
 
     Keys come in order, starting after the key ``behind``. Paging by key rather than by offset stays correct
     if the list changes between two pages.
@@ -326,7 +329,7 @@ def _rows(access: Access, listed: str, behind: str) -> Iterator[tuple[str, list[
     elif listed == "roles":
         roles = _roles(access)
         for role in sorted(key for key in roles if key > behind):
-            yield role, [_right(role, grant) for grant in roles[role]]
+            yield role, [_right(role, grant) for grant in roles[role] or [_NOTHING]]
     elif listed == "tokens":
         for id in sorted(key for key in access.tokens if key > behind):
             yield id, [_token(access.tokens[id], access.expires.get(id))]
