@@ -253,9 +253,9 @@ class Engine:
         self._replicas.form(initial)
 
     def count_callers(self, of_port: Callable[[], list[Caller]]) -> None:
-        """Registers a function that lists the callers of an etcd or gRPC port, so that the status can show
+        """Registers a function that lists the callers of one of the node's ports, so that the status can show
         callers that access control would refuse."""
-        self._serving.api_callers.append(of_port)
+        self._serving.port_callers.append(of_port)
 
     def register(self, own: NodeInfo, labels: tuple[tuple[str, str], ...] | None) -> None:
         """Asks group 0 to record this node's current addresses (in ``own``) and its ``labels``, which are

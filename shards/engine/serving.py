@@ -52,7 +52,7 @@ class Serving:
         self.quota_use: Final[dict[str, dict[str, int]]] = {}
         """The usage of each namespace with a quota, by resource, such as ``keys`` or ``bytes``. Only the
         leader of group 0 counts it."""
-        self.api_callers: Final[list[Callable[[], list[Caller]]]] = []
+        self.port_callers: Final[list[Callable[[], list[Caller]]]] = []
         """For each port of the etcd and gRPC APIs: a function that lists its callers. The engine itself does
         not see callers that are idle."""
         clients = Clients(process.client)
@@ -70,7 +70,7 @@ class Serving:
             connected_peers=context.connected_peers,
             levels=context.forwarding.levels,
             callers=clients.callers,
-            api_callers=self.api_callers,
+            port_callers=self.port_callers,
             counters=measurements,
             snapshots=snapshots.describe,
             differing=jobs.replica_comparisons.differing,

@@ -94,7 +94,17 @@ class Inbox(Protocol):
 class _Client:
     """A connection from its beginning to its end."""
 
-    __slots__ = ("connection", "is_congested", "is_paused", "link", "name", "protocol", "session", "visit")
+    __slots__ = (
+        "caller",
+        "connection",
+        "is_congested",
+        "is_paused",
+        "link",
+        "name",
+        "protocol",
+        "session",
+        "visit",
+    )
 
     def __init__(self, connection: int, link: ByteLink, visit: Visit, session: TlsSession | None) -> None:
         self.connection: Final = connection
@@ -105,6 +115,8 @@ class _Client:
         """Its end of the TLS connection; None without TLS, and once it is closed."""
         self.name = ""
         """The name that the client has given."""
+        self.caller = visit.shown
+        """The caller, as the gate has identified it once the handshake is over."""
         self.is_congested = False
         """Whether a task waits until it has read its answers. The engine holds its reads back meanwhile."""
         self.is_paused = False
@@ -160,6 +172,10 @@ class ClientServer:
         """The name that a client has given; empty if its connection is closed."""
         client = self._clients.get(connection)
         return "" if client is None else client.name
+
+    def callers(self) -> list[Caller]:
+        """The caller of each connection that the port has accepted. Clients inside the node are left out."""
+        return [client.caller for client in self._clients.values() if client.visit.address]
 
     # --- For the engine's driver: never blocks ------------------------------------------------------
 
@@ -433,6 +449,7 @@ class ClientServer:
         if self._refusal is not None and (reason := self._refusal(hello)):
             raise _NotServing(reason)
         self._welcome(client, hello, shard_map)
+        client.caller = found
         self._engine.client_opened(client.connection, found)
         if client.session is not None:
             client.session.trust()

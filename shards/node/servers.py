@@ -49,6 +49,7 @@ class Servers:
             self.grpc_ports.append(grpc.port)
         for port in self.grpc_ports:
             parts.engine.count_callers(port.callers)
+        parts.engine.count_callers(parts.clients.callers)
 
 
 def import_servers(config: NodeConfig) -> None:
@@ -136,8 +137,8 @@ def _grpc_api(parts: Parts) -> GrpcPort:
 
 
 async def serve_standby(config: NodeConfig, standby: OnDatabase, files: NodeFiles) -> None:
-    """Keeps the files of a process whose node does not run up to date, and serves its ``--admin`` and
-    ``--health``, until cancelled."""
+    """Runs the jobs of a standby until cancelled: reloads its certificates, writes its audit log, and serves
+    ``--admin`` and ``--health``."""
     gate = Gate(credentials=files.credentials)
     async with trio.open_nursery() as nursery:
         if files.credentials is not None:

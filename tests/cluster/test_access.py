@@ -389,7 +389,7 @@ def test_callers_of_the_grpc_api_are_listed_by_their_connections() -> None:
         client = stack.enter_context(quorate.blocking.connect(dev.wait_for(r"ready: (\S+)")[1]))
         for _ in range(5):
             stack.enter_context(Api(f"127.0.0.1:{port}", "")).call("Map.Size", "users")
-        assert client.status()["without_user"]["127.0.0.1"] >= 5
+        assert client.status()["without_user"]["127.0.0.1"] >= 6  # With its own, at the native port.
 
 
 def test_each_command_finds_a_user_whose_accent_is_typed_apart(secured: Secured) -> None:

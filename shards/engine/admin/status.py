@@ -10,7 +10,7 @@ from quorate.primitives.errors import TooLarge
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.primitives.version import VERSION
 from quorate.primitives.wire.codec import encode_value
-from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Role
 from quorate.router.shardmap import NodeInfo
 from quorate.router.wire.status import Alarm, Counters, DifferingGroup, Node, NodeStatus, Replica, Transfer
@@ -21,6 +21,7 @@ from quorate.shards.engine.balancing.rules import Rules
 from quorate.shards.engine.jobs.member_steps import is_as_placed
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.system.access import NO_ACCESS
+from quorate.shards.replica.system.drains import drained_nodes
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.orderings import ordering_of
@@ -42,7 +43,7 @@ class Status:
     """Describes a node."""
 
     __slots__ = (
-        "_api_callers",
+        "_port_callers",
         "_callers",
         "_cluster",
         "_connected",
@@ -64,7 +65,7 @@ class Status:
         connected_peers: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels],
         callers: Mapping[int, Caller],
-        api_callers: Sequence[Callable[[], list[Caller]]],
+        port_callers: Sequence[Callable[[], list[Caller]]],
         counters: Callable[[], Counters],
         snapshots: Callable[[GroupId], list[Transfer]],
         differing: Callable[[], list[DifferingGroup]],
@@ -77,7 +78,7 @@ class Status:
         self._connected: Final = connected_peers
         self._levels: Final = levels
         self._callers: Final = callers
-        self._api_callers: Final = api_callers
+        self._port_callers: Final = port_callers
         self._counters: Final = counters
         self._snapshots: Final = snapshots
         self._differing: Final = differing
@@ -88,7 +89,7 @@ class Status:
         """Returns the status as plain values by name, documented in ``router/wire/status.py``."""
         cluster, shard_map, groups = self._cluster.state, self._cluster.shard_map, self._groups
         slots: Counter[int] = Counter() if shard_map is None else Counter(shard_map.owners)
-        shown = sorted(groups)[:GROUPS_SHOWN_MAX]
+        shown = self._shown_groups()
         misplaced, changing = self._placements()
         without_user, unknown_names = self._without_user()
         return {
@@ -113,6 +114,15 @@ class Status:
             "without_user_left_out": max(0, len(without_user) - ADDRESSES_SHOWN_MAX),
             "unknown_names_left_out": max(0, len(unknown_names) - ADDRESSES_SHOWN_MAX),
         }
+
+    def _shown_groups(self) -> list[GroupId]:
+        """Returns the groups that the status lists, in order. A drained node prefers those that it still
+        leads, because ``quorate member drain`` waits until it lists none."""
+        groups = self._groups
+        ranked = sorted(groups)
+        if self._node in drained_nodes(self._cluster.state):
+            ranked.sort(key=lambda group: group != SYSTEM_GROUP and not groups[group].leads)
+        return sorted(ranked[:GROUPS_SHOWN_MAX])
 
     def _placements(self) -> tuple[dict[str, list[int]], list[int]]:
         """Checks the groups that this node leads, and returns two results. The first maps the name of each
@@ -188,9 +198,10 @@ class Status:
         no user."""
         cluster = self._cluster.state
         access = (NO_ACCESS if cluster is None else cluster.access)._replace(is_on=True)
-        # Use the union, not the sum: a recent caller of the etcd or gRPC API is in both counters.
+        # Use the union, not the sum: the engine also knows the native port's connections, and the client
+        # inside the node that serves a recent caller of the etcd or gRPC API.
         callers = Counter(self._callers.values()) | Counter(
-            [caller for of_port in self._api_callers for caller in of_port()]
+            [caller for of_port in self._port_callers for caller in of_port()]
         )
         now_s = self._wall_s()
         refused = [

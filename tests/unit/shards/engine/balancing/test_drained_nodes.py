@@ -1,5 +1,7 @@
 """A drained node leads nothing while another node can."""
 
+import pytest
+
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from tests.unit.shards.engine.balancing.test_balancer import Administered
 
@@ -37,6 +39,21 @@ def test_drained_nodes_lead_if_no_other_can():
     engines.run_until(lambda: len(engines.leading(1)) == 4)
     engines.crash(1)
     engines.run_until(lambda: len(engines.leading(2) | engines.leading(3)) == 4, ms=3000)
+
+
+@pytest.mark.interpreted
+def test_a_drained_node_that_lists_only_some_groups_lists_those_that_it_leads(monkeypatch):
+    engines = Administered(3, groups=6, balanced=True)
+    engines.ask(1, "upgrade")
+    for node in (2, 3):
+        engines.ask(1, "member-drain", node)
+    engines.crash(1)
+    engines.run_until(lambda: len(engines.leading(2) | engines.leading(3)) == 7)
+    for node in (2, 3):
+        wanted = sorted(engines.leading(node) | {SYSTEM_GROUP})
+        monkeypatch.setattr("quorate.shards.engine.admin.status.GROUPS_SHOWN_MAX", len(wanted))
+        status = engines.ask(node, "observe", node, "", 0)["status"]
+        assert [one["group"] for one in status["groups"]] == wanted
 
 
 def test_a_drained_node_lets_the_other_survivor_win_elections():
