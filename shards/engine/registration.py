@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES
-from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES, LEVEL_OF_KEPT_REPLACEMENTS
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
@@ -120,6 +120,8 @@ class Registration:
         if not (system.applied_inherited if system.leads else system.replica.has_caught_up):
             return  # The record replaces all labels, so it would drop those that this replica lacks yet.
         member = state.members[own_id]
+        if state.level >= LEVEL_OF_KEPT_REPLACEMENTS:
+            member = member._replace(takes_over=NodeId(0))  # Keeps a replacement that is logged meanwhile.
         labels = self._labelled(labels_after_start(member.labels, self._labels))
         if labels != member.labels and state.level >= LEVEL_OF_CHANGES:
             self._log(member_record(member, member._replace(labels=labels)))

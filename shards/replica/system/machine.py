@@ -10,7 +10,14 @@ import struct
 from typing import Any, ClassVar, Final, NamedTuple
 
 from quorate.primitives.errors import Code
-from quorate.primitives.levels import LEVEL, LEVEL_MIN, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES, LEVEL_OF_ENTRIES
+from quorate.primitives.levels import (
+    LEVEL,
+    LEVEL_MIN,
+    LEVEL_OF_ACCESS,
+    LEVEL_OF_CHANGES,
+    LEVEL_OF_ENTRIES,
+    LEVEL_OF_KEPT_REPLACEMENTS,
+)
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, TableView, View
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
@@ -292,6 +299,8 @@ class SystemMachine(Machine):
         if ctx.table(NODES).get(U32.pack(node)) is None:
             return _refused(f"there is no node {node}")
         known = _member_of(ctx, NodeId(node))
+        if not takes_over and facts.level >= LEVEL_OF_KEPT_REPLACEMENTS:
+            takes_over = known.takes_over
         wanted = Member(NodeId(node), state, NodeId(takes_over), labels_of(unpack(body)))
         if known == wanted:
             return OK

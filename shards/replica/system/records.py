@@ -144,7 +144,8 @@ def admit_record(
 
 def member_record(expected: Member, wanted: Member) -> bytes:
     """Encodes the record for group 0 that gives a node the state (active, spare, leaving or lost) and the
-    labels of ``wanted``. It takes effect only if the node's state is still that of ``expected``."""
+    labels of ``wanted``. It takes effect only if the node's state is still that of ``expected``. From
+    feature level 14 on, a ``takes_over`` of 0 keeps the recorded one."""
     args = [expected.node, expected.state, wanted.state, wanted.takes_over]
     return _record(SystemOp.MEMBER, args, _labels(wanted.labels))
 

@@ -74,6 +74,20 @@ def test_removing_a_node_survives_the_leader_of_group_0() -> None:
     assert engines.are_on(*{1, 2, 3, 4} - {leaving})
 
 
+def test_new_labels_do_not_undo_a_replacement_that_their_node_has_not_seen() -> None:
+    engines = Administered(3)
+    engines.ask(1, "upgrade")
+    engines.run(1000)
+    leader = engines.leader_of(SYSTEM_GROUP).node
+    old, new = (node for node in engines.up if node != leader)
+    engines.lost_sections.add((leader, new))
+    member = engines.state.members[new]
+    engines.log(member_record(member, member._replace(takes_over=old)))
+    engines.up[new].register(engines.state.shard_map.nodes[new], (("zone", "b"),))
+    engines.run_until(lambda: ("zone", "b") in engines.state.members[new].labels, ms=3000)
+    assert engines.state.members[new].takes_over == old
+
+
 def test_a_removal_can_be_cancelled() -> None:
     engines = Administered(3)
     engines.log(setting_record("paused", None))

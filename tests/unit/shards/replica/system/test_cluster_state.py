@@ -113,6 +113,14 @@ def test_a_name_is_free_again_only_when_its_node_is_lost() -> None:
     assert sorted(node.name for node in cluster.state.shard_map.nodes.values()) == ["n1", "n2", "n2.2", "n3"]
 
 
+@pytest.mark.parametrize(("level", "takes_over"), [(13, 0), (14, 3)])
+def test_a_record_that_names_no_replaced_node_keeps_the_recorded_one(level: int, takes_over: int) -> None:
+    cluster, member = Cluster(level), Member(NodeId(2))
+    cluster.apply(member_record(member, member._replace(takes_over=NodeId(3))))
+    cluster.apply(member_record(member, member._replace(labels=(("zone", "b"),))))
+    assert cluster.state.members[member.node].takes_over == takes_over
+
+
 def test_a_node_is_forgotten_only_without_replicas_and_its_id_never_returns() -> None:
     cluster = Cluster()
     assert "has a replica of group" in cluster.refusal(forget_record(NodeId(3)))
