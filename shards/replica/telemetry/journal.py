@@ -133,7 +133,7 @@ class Journal:
                 self.add(now_ms, "state", node=nodes[node].name, state=NODE_STATES[member.state])
         for node in before.members:
             if node not in state.members:
-                self.add(now_ms, "removed", node=previous[node].name)
+                self.add(now_ms, "removed", node=previous[node].name, peer=int(node))
         for move in state.moves.values():
             if move.id not in before.moves:
                 self.add(

@@ -55,6 +55,8 @@ class Feed:
         self._next = 0
         self._peers: Final[dict[tuple[str, str], tuple[int, float, list[str]]]] = {}
         """By kind and peer: number and time of the last event about it, and the nodes that reported it."""
+        self._names: Final[dict[int, str]] = {}
+        """The names of nodes by id, including those that have left the cluster."""
 
     def add(
         self,
@@ -66,10 +68,15 @@ class Feed:
         is_own: bool,
     ) -> None:
         """Adds the newest events of a node. ``names``: those of all nodes, by id."""
+        self._names.update(names)
+        for event in events:
+            if event["kind"] == "removed" and "peer" in event:  # Older releases give only the name.
+                self._names[event["peer"]] = event["node"]
         for event in events:
             kind, at_s = event["kind"], now_s - event["ms_ago"] / 1000
             if kind in _ABOUT_PEERS:
-                self._add_about_peer(at_s, node, kind, names.get(event["peer"], f"node {event['peer']}"))
+                peer = event["peer"]
+                self._add_about_peer(at_s, node, kind, self._names.get(peer, f"node {peer}"))
             elif is_own or kind not in _OF_CLUSTER:
                 teller = "" if kind in _OF_CLUSTER else node
                 self._show(at_s, teller, *words(kind, event))

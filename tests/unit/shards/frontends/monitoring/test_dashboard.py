@@ -263,6 +263,17 @@ def test_the_feed_says_once_what_several_nodes_say() -> None:
     assert [one["text"] for one in feed.shown.values()] == ["n1, n2 lost n3"]
 
 
+def test_a_node_that_has_left_keeps_its_name_in_the_feed() -> None:
+    state = Engines().leader.cluster
+    assert state is not None
+    journal, feed = Journal(Counts(), 0), Feed()
+    journal.state_changed(1, state)
+    journal.add(2, "disconnected", peer=3)
+    journal.state_changed(3, state._replace(members={n: one for n, one in state.members.items() if n != 3}))
+    feed.add(100, "n1", journal.describe(4, 0)["events"], {1: "n1", 2: "n2"}, is_own=True)
+    assert [one["text"] for one in feed.shown.values()][-2:] == ["n1 lost n3", "n3 left the cluster"]
+
+
 def test_a_full_disk_is_an_event_and_a_reason() -> None:
     journal = Journal(Counts(), 0)
     for at_ms, is_full in ((10, False), (20, True), (30, True), (40, False)):
