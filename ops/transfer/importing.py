@@ -65,6 +65,10 @@ class Import:
         """Raises Failure or QuorateError."""
         call = self._cluster.call
         await self._check()
+        if self._replace:  # A leader would refuse a state machine only after the old one is deleted.
+            for plan in self._plans:
+                if plan.type_name == "machine":
+                    await self._check_class(plan)
         if await call(self._checkpoints.size):
             notice("found an unfinished import of this file; going on as soon as its session has ended")
         async with self._checkpoints.lock(_KEY):

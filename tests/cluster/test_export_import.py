@@ -474,3 +474,10 @@ def test_a_dry_run_fails_if_the_nodes_lack_a_class(run, url, tmp_path, old, new)
     code, _, err = run("import", file, "--dry-run")
     assert "--machine" in err
     assert code == run("import", file)[0] == 1
+
+
+def test_a_state_machine_is_not_deleted_for_one_that_the_nodes_lack(run, url, tmp_path) -> None:
+    output(run, "import", saved(tmp_path, sample("machine")))
+    newer = sample("machine").replace('Tally", "version": 1', 'Tally", "version": 99')
+    assert run("import", saved(tmp_path, newer), "--replace")[0] == 1
+    assert content(output(run, "export")) == content(sample("machine"))
