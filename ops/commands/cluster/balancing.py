@@ -112,8 +112,7 @@ async def _even(client: Client) -> None:
         return not (now["balancing"] or now["moves"] or now["evening_out_slots"] or now["changing_groups"])
 
     await wait_until(client, "slots moved", lambda now: now["slots_left"], is_even)
-    await move_leaderships(client)
-    _tell_lacks(await administer(client, "cluster"))
+    _tell_lacks(await move_leaderships(client))
 
 
 def _tell_lacks(cluster: Cluster) -> bool:

@@ -16,10 +16,11 @@ import trio
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.survey import status_of
-from quorate.primitives.errors import OutcomeUnknown, Overloaded, ProtocolError, Unavailable
+from quorate.primitives.errors import OutcomeUnknown, Overloaded, ProtocolError, QuorateError, Unavailable
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import Cluster, NodeObservation
+from quorate.router.wire.status import NodeStatus
 from quorate.shards.engine.health.readiness import is_unfit
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.observer import Observer
@@ -32,8 +33,9 @@ MOVED_AT_ONCE: Final = 16
 """The calls of a group wait for a moment while its leadership moves."""
 
 
-async def move_leaderships(client: Client) -> None:
-    """Returns when every group is led by its preferred node, if that can lead, or the balancer is paused."""
+async def move_leaderships(client: Client) -> Cluster:
+    """Waits until every group is led by its preferred node, if that can lead, or the balancer is paused.
+    Returns the cluster as it is then."""
     observer, total = Observer(SessionIds()), 0
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
@@ -46,7 +48,7 @@ async def move_leaderships(client: Client) -> None:
                 total = max(total, len(moves))
                 progress.reached(total - len(moves), total)
                 if not moves:
-                    return
+                    return cluster
                 for group, node in list(moves.items())[:MOVED_AT_ONCE]:
                     # The group may be between two leaders, or changing. The next look shows the outcome.
                     with suppress(Unavailable, Overloaded, OutcomeUnknown, ProtocolError):
@@ -80,18 +82,41 @@ async def until_drained(client: Client, host: str) -> list[int]:
             await trio.sleep(LOOK_S)
 
 
-async def count_led(client: Client, cluster: Cluster) -> dict[int, int]:
-    """Returns how many data groups each node leads. Followers tell that of a leader that does not answer."""
+async def count_led(client: Client, cluster: Cluster) -> dict[int, int | None]:
+    """Returns how many data groups each node leads, or None if the answers do not tell. Followers tell that
+    of a leader that does not answer."""
     connected = [node["node"] for node in cluster["nodes"] if node["connected"]]
-    answers = (await Observer(SessionIds()).look(client, connected, COUNT_S)).answers
-    replicas = [replica for answer in answers.values() for replica in answer["status"]["groups"]]
+    statuses = await _statuses(client, connected)
+    replicas = [replica for status in statuses.values() for replica in status["groups"]]
     latest = {
         replica["group"]: replica["leader"]
         for replica in sorted(replicas, key=lambda replica: replica["term"])
         if replica["group"] != SYSTEM_GROUP and replica["leader"] in connected
     }
     counts = Counter(latest.values())
-    return {node["node"]: counts[node["node"]] for node in cluster["nodes"]}
+    unknown: set[int] = set()
+    if len({replica["group"] for replica in replicas} - {SYSTEM_GROUP}) < cluster["groups"]:
+        unknown = {
+            node for node in connected if node not in statuses or statuses[node].get("groups_left_out")
+        }
+    nodes = [node["node"] for node in cluster["nodes"]]
+    return {node: None if node in unknown else counts[node] for node in nodes}
+
+
+async def _statuses(client: Client, nodes: Sequence[int]) -> dict[int, NodeStatus]:
+    """The status of each of these nodes that answers within ``COUNT_S``."""
+    statuses: dict[int, NodeStatus] = {}
+
+    async def ask(node: int) -> None:
+        with suppress(QuorateError):  # The list of members is useful without this node's count.
+            answer: NodeObservation = await client.admin("observe", node, "", 0)
+            statuses[node] = answer["status"]
+
+    with trio.move_on_after(COUNT_S):
+        async with trio.open_nursery() as nursery:
+            for node in nodes:
+                nursery.start_soon(ask, node)
+    return statuses
 
 
 def _led_by(nodes: set[int], answers: Mapping[int, NodeObservation]) -> list[int]:
