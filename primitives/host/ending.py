@@ -9,14 +9,14 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from quorate.primitives.host.across.reservations import Reservations
+from quorate.primitives.host.across.attempts import Attempts
 from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER
 from quorate.primitives.host.deduplication import DeduplicationTable
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instances
-from quorate.primitives.host.layout import HostTable, after
-from quorate.primitives.host.sessions import Session, SessionTable
+from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer, after
+from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS, Session, SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.unsent import UnsentMarks
@@ -33,6 +33,8 @@ step's budget. The cost is fixed, because the call may finish on some replicas a
 others."""
 
 _ONE: Final = struct.pack(">I", 1)
+_TIMER: Final = struct.Struct(">BQ")
+"""The start of a timer's payload: its ``HostTimer``, and the session's number."""
 
 
 class Ending:
@@ -40,15 +42,16 @@ class Ending:
     rows."""
 
     __slots__ = (
+        "_across",
         "_execution",
         "_instances",
         "_reservations",
         "_rows_max",
         "_sessions",
+        "_skipped",
         "_slots",
         "_tables",
         "_unsent",
-        "skipped",
     )
 
     def __init__(
@@ -61,10 +64,11 @@ class Ending:
         execution: Execution,
         slots: Slots,
         unsent: UnsentMarks,
-        reservations: Reservations,
+        across: Attempts,
     ) -> None:
-        self._reservations: Final = reservations
-        self.skipped: Final[dict[int, None]] = {}
+        self._across: Final = across
+        self._reservations: Final = across.reservations
+        self._skipped: Final[dict[int, None]] = {}
         """The slots in which the last slice has left something, because a transaction has reserved it."""
         self._unsent: Final = unsent
         self._slots: Final = slots
@@ -74,12 +78,45 @@ class Ending:
         self._rows_max: Final = rows_max
         self._execution: Final = execution
 
-    def slice(self, session: Session) -> bool:
+    def end(self, session: Session) -> None:
+        """Ends a live session, and schedules its cleanup if it needs one."""
+        number = session.number
+        if self._sessions.end(session):  # Its locks are free from here on, before any row has changed.
+            self._arm(ENDED_COUNT_KEPT_MS, _TIMER.pack(HostTimer.FORGET_COUNT, number) + session.id)
+        if session.dedups:
+            self.schedule(number)
+        else:
+            self._sessions.remove(session)
+
+    def schedule(self, number: int) -> None:
+        """Arms the timer that cleans up after the ended session ``number``, in steps of bounded size
+        (*slices*)."""
+        self._arm(0, _TIMER.pack(HostTimer.END_SLICE, number))
+
+    def timer(self, payload: bytes) -> None:
+        """Handles a timer that :meth:`end` or :meth:`schedule` has armed."""
+        kind, number = _TIMER.unpack_from(payload)
+        if kind == HostTimer.FORGET_COUNT:
+            self._sessions.forget_count(payload[_TIMER.size :], number)
+            return
+        session = self._sessions.ending.get(number)  # Its last slots may have left meanwhile.
+        if session is None:
+            return
+        is_done = self._slice(session)
+        waits_ms = [self._across.retry_ms(slot) for slot in self._skipped] if is_done else [0]
+        if waits_ms:
+            self._tables.begin()
+            self._arm(min(waits_ms), payload)
+
+    def _arm(self, delay_ms: int, payload: bytes) -> None:
+        self._slots.timers.arm(self._execution.context.group_time_ms + delay_ms, HOST_TARGET, payload)
+
+    def _slice(self, session: Session) -> bool:
         """Does one bounded step of the cleanup after an ended session. Returns whether the cleanup is
-        finished, apart from :attr:`skipped` and from slots that are frozen for a move to another group. These
+        finished, apart from ``_skipped`` and from slots that are frozen for a move to another group. These
         are skipped until the group serves them again or has given them up."""
         left = self._rows_max
-        self.skipped.clear()
+        self._skipped.clear()
         for dedup in list(session.dedups.values()):
             if dedup.slot not in self._slots.epochs:  # Frozen: a change would not reach the target group.
                 continue
@@ -87,7 +124,7 @@ class Ending:
                 dedup.load_all()
             left = self._holdings(dedup.session, dedup.slot, left - STEP_ROWS)
             if left > 0 and dedup.slot in self._reservations.slots and self._must_wait(dedup):
-                self.skipped[dedup.slot] = None
+                self._skipped[dedup.slot] = None
                 left += STEP_ROWS  # Otherwise such slots could use up every slice.
                 continue
             if left > 0:
@@ -106,7 +143,7 @@ class Ending:
         """The session's own prepared steps may still give it something to hold."""
         slot = dedup.slot
         is_preparing = self._reservations.has_session(slot, dedup.session)
-        return is_preparing or slot in self.skipped or self._unsent.has_any(dedup)
+        return is_preparing or slot in self._skipped or self._unsent.has_any(dedup)
 
     def _holdings(self, number: int, slot: int, left: int) -> int:
         """Reports the end of the session ``number`` to each state machine in ``slot`` in which it held
@@ -128,7 +165,7 @@ class Ending:
                 holdings.delete(key)
                 continue
             if self._reservations.touch((slot, primitive, partition)):
-                self.skipped[slot] = None
+                self._skipped[slot] = None
                 continue
             done = True
             if instance is not None:

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.applier import ROWS_A_FIRE_MAX, ApplierLimits
+from quorate.primitives.host.applier import ApplierLimits
+from quorate.primitives.host.firing import ROWS_A_FIRE_MAX
 from quorate.primitives.host.history import AGE_SLACK_MS, TRIM_EVENTS, HistoryLimits
 from quorate.primitives.replicated.machine import Context
 from quorate.primitives.wire.ids import PrimitiveId

@@ -1,0 +1,174 @@
+"""Applies FIRE records, which run a group's due timers.
+
+A state machine's timer calls its method ``timer``. A timer of the host goes to the part that armed it, by the
+``HostTimer`` in the first byte of its payload. ``timers.py`` stores the timers.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.host.across.attempts import Attempts
+from quorate.primitives.host.comparing import Comparing, is_inert
+from quorate.primitives.host.deleting import Deleting
+from quorate.primitives.host.draining import Draining
+from quorate.primitives.host.ending import Ending
+from quorate.primitives.host.execution import Execution
+from quorate.primitives.host.history import Histories
+from quorate.primitives.host.idling import Idling
+from quorate.primitives.host.instances import Instances
+from quorate.primitives.host.layout import HOST_ID, HOST_TARGET, TARGET, HostTimer
+from quorate.primitives.host.slots import DueTimer, Slots
+from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.timers import is_apart
+from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS, LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import FIXED_REVISIONS, Fire
+
+TIMERS_A_FIRE_MAX: Final = 1000
+ROWS_A_FIRE_MAX: Final = 4000
+"""Once the timers of one FIRE record have written about this many rows, the remaining due timers wait for the
+next FIRE. From feature level 9 on, the limit is half of this."""
+
+
+def _is_timer_apart(timer: DueTimer) -> bool:
+    return is_apart(timer.handle)
+
+
+class Firing:
+    """Runs the due timers of a group."""
+
+    __slots__ = (
+        "_across",
+        "_comparing",
+        "_context",
+        "_deleting",
+        "_draining",
+        "_ending",
+        "_execution",
+        "_histories",
+        "_idling",
+        "_instances",
+        "_reserved",
+        "_slots",
+        "_tables",
+    )
+
+    def __init__(
+        self,
+        execution: Execution,
+        instances: Instances,
+        tables: Tables,
+        slots: Slots,
+        *,
+        histories: Histories,
+        comparing: Comparing,
+        across: Attempts,
+        ending: Ending,
+        deleting: Deleting,
+        draining: Draining,
+        idling: Idling,
+    ) -> None:
+        self._context: Final = execution.context
+        self._execution: Final = execution
+        self._instances: Final = instances
+        self._tables: Final = tables
+        self._slots: Final = slots
+        self._histories: Final = histories
+        self._comparing: Final = comparing
+        self._across: Final = across
+        self._ending: Final = ending
+        self._deleting: Final = deleting
+        self._draining: Final = draining
+        self._idling: Final = idling
+        self._reserved: Final = across.reservations.slots
+
+    def fire(self, record: Fire) -> tuple[int, int]:
+        """Runs the due timers, as many as the record and the limits of this module allow. Returns the number
+        of timers that ran, and the number of rows that they wrote."""
+        fired = numbered = written = 0
+        context = self._context
+        context.served_ms = record.served_ms
+        if self._across.wanted:
+            self._across.before_timers()
+        is_fixed, count = record.count & FIXED_REVISIONS, record.count & ~FIXED_REVISIONS
+        isolates = context.level >= LEVEL_OF_INTERRUPTIONS
+        last_revision = Revision(context.revision + max(2 * count if isolates else count, 1) - 1)
+        count = min(count, TIMERS_A_FIRE_MAX)
+        timers = self._slots.due(context.group_time_ms, count)
+        if is_fixed or isolates:
+            apart = [timer for timer in timers if is_apart(timer.handle)]
+            # Timers of users' state machines must not displace the other timers from this FIRE.
+            if apart and isolates and len(timers) == count:
+                timers = self._slots.due(context.group_time_ms, count, True) + apart
+            elif apart:
+                timers.sort(key=_is_timer_apart)
+        rows_max = ROWS_A_FIRE_MAX // 2 if context.level >= LEVEL_OF_LARGE_KEY_SPACES else ROWS_A_FIRE_MAX
+        for _, handle, slot in timers:
+            if written > rows_max:
+                break
+            self._tables.begin()
+            context.enter(self._slots.moved.get(slot))
+            due = self._slots.fire(slot, handle)
+            if due is None:
+                continue
+            fired += 1
+            (slot, primitive_slot, revision, partition), payload = due
+            primitive = PrimitiveId(SlotId(primitive_slot), Revision(revision))
+            instance = None if primitive == HOST_ID else self._instances.find((slot, primitive, partition))
+            is_unnumbered = isolates and is_apart(handle) and is_inert(instance)
+            if not is_unnumbered:
+                if numbered:  # Each timer may grant something, and each grant needs its own revision.
+                    context.revision = Revision(context.revision + 1)
+                numbered += 1
+            if primitive == HOST_ID:
+                if not (self._reserved and self._across.postpones(None, handle, payload)):
+                    self._fire_host(payload, is_unnumbered)
+            elif instance is not None and not (
+                self._reserved and self._across.postpones(instance, handle, payload)
+            ):
+                self._execution.run(instance, 0, 0, instance.machine.timer, payload)
+            written += self._tables.written()
+        if is_fixed:
+            context.revision = last_revision
+        return fired, written
+
+    def schedule_sweep(self, after: bytes) -> None:
+        """Schedules the next step of a cleanup that deletes the timers of slots which have left the group.
+        The step continues after the timer with the key ``after``; empty bytes start at the first timer."""
+        self._tables.begin()
+        self._slots.timers.arm(self._context.group_time_ms, HOST_TARGET, bytes((HostTimer.SWEEP,)) + after)
+
+    def _fire_host(self, payload: bytes, is_unnumbered: bool) -> None:
+        kind = payload[0]
+        if kind == HostTimer.TRIM:
+            self._trim(payload[1], payload[2 : 2 + TARGET.size], payload[2 + TARGET.size :])
+        elif kind == HostTimer.SWEEP:
+            following = self._slots.sweep(payload[1:])
+            if following is not None:
+                self.schedule_sweep(following)
+        elif kind == HostTimer.COMPARE:
+            self._comparing.timer(payload)
+        elif kind in (HostTimer.DROP, HostTimer.DELETION):
+            self._deleting.timer(payload, is_unnumbered)
+        elif kind == HostTimer.DRAIN:
+            self._draining.timer(payload)
+        elif kind == HostTimer.IDLE:
+            self._idling.timer(payload)
+        elif kind == HostTimer.SURVEY:
+            self._idling.survey(payload[1:])
+        elif kind == HostTimer.ATTEMPTS:
+            self._across.tick(payload)
+        elif kind == HostTimer.RESUME:
+            self._across.pauses.resume(payload[1:])
+        else:
+            self._ending.timer(payload)
+
+    def _trim(self, kind: int, target: bytes, until: bytes) -> None:
+        slot, primitive_slot, revision, partition = TARGET.unpack(target)
+        key = (slot, PrimitiveId(SlotId(primitive_slot), Revision(revision)), partition)
+        instance = self._instances.find(key)
+        if instance is not None:
+            context, history = self._context, self._histories.of(key, target)
+            history.is_of_user = instance.is_compared
+            self._histories.trim(history, context.timers, kind, context.log_time_ms, until)
