@@ -77,7 +77,7 @@ class Execution:
         except Exception as error:  # The command fails on every replica; its changes are undone below.
             if instance.is_compared:
                 reason = str(error)
-        self.undo()
+        context.rollback()
         if instance.is_compared:
             self._comparing.report(instance, reason or "a timer touched too many rows, and changed nothing")
         return FAILED
@@ -143,9 +143,9 @@ class Execution:
         context = self.context
         if answer and self._tables.failure is None and (code == Code.PENDING) is context.is_deferred:
             if code >= Code.SESSION_LOST:
-                self.undo()
+                context.rollback()
             elif context.holds_closing:
-                self.undo()
+                context.rollback()
                 return Code.SESSION_CLOSING, encode_answer(
                     Code.SESSION_CLOSING, context.revision, CLOSING_TEXT
                 )
@@ -153,7 +153,7 @@ class Execution:
                 self._histories.commit(context.emitted, context.timers, context.log_time_ms)
             return code, answer
         is_large = isinstance(self._tables.failure, RowsExceeded)
-        self.undo()
+        context.rollback()
         # The error text is replicated, and for built-in types older releases always use FAILED_TEXT.
         of_user = context.instance is not None and context.instance.is_compared
         if is_large and of_user and code == Code.MACHINE_FAILED:
@@ -202,17 +202,9 @@ class Execution:
             pass
         context.log_time_ms = applied_ms
         if failed:
-            self.undo()
+            context.rollback()
             return encode_answer(Code.MACHINE_FAILED, context.revision, FAILED_TEXT)
         return answer
-
-    def undo(self) -> None:
-        """Undoes the changes of the state machine's current call. Raises any storage error that occurred
-        during the call."""
-        failure = self._tables.failure
-        self.context.rollback()
-        if failure is not None and not isinstance(failure, RowsExceeded):
-            raise failure
 
     def settle(self) -> None:
         """Stores the answers that the current call gave to waiting commands, such as a lock's next waiter,

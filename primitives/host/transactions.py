@@ -97,7 +97,7 @@ class Transactions:
             if has_limits and (size > REQUEST_BYTES_MAX or rows > ROWS_MAX):
                 code, result = _TOO_MUCH
             if code != Code.OK and (code != Code.CONDITION or part.kind != PartKind.QUERY):
-                self._execution.undo()
+                context.rollback()
                 context.begin(catalog, context.session, context.sequence)
                 return Code.CONDITION, FAILURE.pack(at, code) + result
             outcomes.append(encode_outcome(part, code, result))

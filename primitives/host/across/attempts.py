@@ -280,7 +280,7 @@ class Attempts:
         result = self._transactions.run(context, catalog, CatalogOp.PREPARE, body)
         if result[0] != Code.OK:
             return result
-        self._execution.undo()
+        context.rollback()
         return (Code.SESSION_CLOSING, CLOSING_TEXT) if context.holds_closing else OK
 
     def _reserve(self, slot: int, attempt: bytes, row: bytes, steps: bytes) -> Reservation:
