@@ -19,6 +19,7 @@ from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.messages.request_faults import contain
 from quorate.shards.replica.messages.wire import encode_traces_section
 from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.levels import FORMER_LEVELS
 from quorate.shards.replica.telemetry.traces import encode_contexts
 
 _NOT_LEADER: Final = encode_answer(Code.NOT_LEADER, 0)
@@ -105,8 +106,7 @@ class Routing:
         """Sends the distributed-tracing contexts of the request from ``origin`` to ``node``, to which the
         request is about to be forwarded."""
         contexts = self._outbox.counts.traces.pop(origin.connection, origin.request)
-        levels = self._forwarding.levels.get(node)
-        if contexts and levels is not None and levels.know(LEVEL_OF_ACCESS):
+        if contexts and self._forwarding.levels.get(node, FORMER_LEVELS).know(LEVEL_OF_ACCESS):
             connection = self._forwarding.external_number(origin.connection)
             announced = encode_traces_section(connection, origin.request, encode_contexts(contexts))
             self._outbox.peer(node, Priority.LOG, announced)

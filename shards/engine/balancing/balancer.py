@@ -23,6 +23,7 @@ from quorate.shards.engine.copying.wire import RoomReport, decode_room, encode_r
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.messages.wire import SectionKind, section
+from quorate.shards.replica.system.levels import FORMER_LEVELS
 from quorate.shards.replica.system.state import ClusterState, Setting
 
 IDLE_MS: Final = 30_000
@@ -108,8 +109,8 @@ class Balancer:
             self._send(node, Priority.LOG, section(SectionKind.REPORT, report))
         if obstacle := self._growth.report(now_ms, self._cluster.state):
             self._send(node, Priority.LOG, section(SectionKind.OBSTACLE, obstacle))
-        room, levels = self._room(), self._levels.get(node)
-        if room is not None and levels is not None and levels.know(LEVEL_OF_CLAIMS):
+        room = self._room()
+        if room is not None and self._levels.get(node, FORMER_LEVELS).know(LEVEL_OF_CLAIMS):
             self._send(node, Priority.LOG, encode_room(room))
 
     def report_delays(self, now_ms: int, report: bytes) -> None:

@@ -17,6 +17,7 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.store import StateView, Store
 from quorate.shards.replica.interfaces.surroundings import NEVER_MS
+from quorate.shards.replica.system.levels import FORMER_LEVELS
 from quorate.shards.replica.system.state import SlotMove
 
 SLICE_ROWS: Final = 2000
@@ -226,9 +227,8 @@ class Permits:
     def _is_asked(self, node: NodeId) -> bool:
         """A node that is down gets the rows later, by a snapshot with a claim of its own. An older release
         knows no claims."""
-        levels = self._levels.get(node)
         return node == self._node or (
-            node in self._working and levels is not None and levels.know(LEVEL_OF_CLAIMS)
+            node in self._working and self._levels.get(node, FORMER_LEVELS).know(LEVEL_OF_CLAIMS)
         )
 
     def answered(self, now_ms: int, node: NodeId, payload: bytes) -> None:

@@ -19,7 +19,7 @@ from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.messages.wire import encode_forward_section, encode_withdrawn_section
-from quorate.shards.replica.system.levels import Levels
+from quorate.shards.replica.system.levels import FORMER_LEVELS, Levels
 
 CONNECTION_BITS: Final = 30
 """Bits of a connection's number within one boot. The bits above identify the boot."""
@@ -159,12 +159,8 @@ class Forwarding:
         """Tells each peer that has unanswered requests of this client connection to drop the requests that it
         has not logged yet."""
         for node, under_way in self._pending.items():
-            levels = self.levels.get(node)
-            if (
-                levels is not None
-                and levels.know(LEVEL_OF_WITHDRAWALS)
-                and any(key[0] == connection for key in under_way)
-            ):
+            levels = self.levels.get(node, FORMER_LEVELS)
+            if levels.know(LEVEL_OF_WITHDRAWALS) and any(key[0] == connection for key in under_way):
                 outbox.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))
 
     def closed(self, connection: int) -> None:
