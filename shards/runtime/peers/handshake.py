@@ -22,6 +22,8 @@ FOUNDING_BYTES_MAX: Final = ENVELOPE_BYTES_MAX
 HANDSHAKE_S: Final = 5.0
 """The longest time for a handshake."""
 REFUSAL_CHARS_MAX: Final = 800
+AUDITED_PORT: Final = "peer port"
+"""The object of refusals in the audit log."""
 FORM_REFUSED: Final = "a greeting of another form"
 """With this text, the release a58100e refuses a HELLO with levels. The next one must have the older form."""
 _REQUIRED: Final = 7
@@ -150,6 +152,11 @@ def decode_items(payload: bytes) -> list[Any]:
 def encode_refused(refusal: Refusal) -> bytes:
     """A REFUSED frame. The sender then closes the connection."""
     return frame(PeerFrameKind.REFUSED, pack([refusal.code, refusal.text[:REFUSAL_CHARS_MAX]]))
+
+
+def encode_disconnect(reason: str) -> bytes:
+    """A REFUSED frame after which the other node may try again."""
+    return encode_refused(Refusal(RefusalCode.DISCONNECT, reason))
 
 
 def decode_refused(payload: bytes) -> Refusal:

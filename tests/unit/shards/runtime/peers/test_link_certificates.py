@@ -35,7 +35,7 @@ class Pair:
     async def known(self):
         """Waits until each node has seen the other's present certificate."""
         for place, other in ((self.changing, self.judging), (self.judging, self.changing)):
-            [known] = place.mux._proofs.values()
+            [known] = place.mux._certificates._proofs.values()
             while True:
                 if not known.is_due and known.session.certificate.serial == self.shown[other].serial:
                     break
@@ -73,7 +73,7 @@ async def test_a_connection_lasts_through_a_change_of_the_ca(connected):
             await pair.known()
         for place in pair.shown:
             pair.load(place, new.pem)
-            assert not any(one.lapse for one in place.mux._proofs.values())
+            assert not any(one.lapse for one in place.mux._certificates._proofs.values())
         await pair.known()
         assert pair.stayed()
 
@@ -87,7 +87,7 @@ async def test_revoking_a_renewed_certificate_ends_the_connection(connected, ord
             pair.load(pair.judging, revoking)
             await pair.known()
         elif order == "renewed in silence":  # As an older release does.
-            pair.changing.mux._proofs.clear()
+            pair.changing.mux._certificates._proofs.clear()
         pair.load(pair.changing, pair.ca.pem, renewed)
         if order == "renewed first":
             await pair.known()

@@ -18,7 +18,7 @@ from quorate.router.wire.frames import HEADER_BYTES
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, frame, section, sections
 from quorate.shards.replica.system.levels import OWN_LEVELS
-from quorate.shards.runtime.peers import mux as mux_module
+from quorate.shards.runtime.peers import pending
 from quorate.shards.runtime.peers.bootstrap import Statement, encode_statement
 from quorate.shards.runtime.peers.handshake import (
     PEER_VERSION,
@@ -358,7 +358,7 @@ async def test_a_slow_handshake_is_ended(raw: Connect) -> None:
 async def test_silent_connections_make_room_for_a_peer_and_then_time_out(
     raw: Connect, monkeypatch: pytest.MonkeyPatch, mock_clock: trio.testing.MockClock
 ) -> None:
-    monkeypatch.setattr(mux_module, "HANDSHAKES_MAX", 3)
+    monkeypatch.setattr(pending, "HANDSHAKES_MAX", 3)
     mock_clock.rate = 1
     (b,) = places("b")
     async with b.running() as in_b:
@@ -376,8 +376,8 @@ async def test_a_host_that_fills_the_port_displaces_only_its_own_connections(
     raw: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hosts = iter(["10.0.0.1", *4 * ["10.0.0.2"]])
-    monkeypatch.setattr(mux_module, "HANDSHAKES_MAX", 3)
-    monkeypatch.setattr(mux_module, "counted_host", lambda host: next(hosts))
+    monkeypatch.setattr(pending, "HANDSHAKES_MAX", 3)
+    monkeypatch.setattr(pending, "counted_host", lambda host: next(hosts))
     (b,) = places("b")
     async with b.running() as in_b:
         connected = []

@@ -1,0 +1,138 @@
+"""Checks the certificates of peers: when a connection begins, and for as long as it lasts.
+
+A node probes its peers when its files change, so that both know the certificates now in use (``proof.py``).
+It closes a connection whose certificate is revoked or has lost its CA.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final
+
+import trio
+
+from quorate.router.links.dialing import plain_reason
+from quorate.router.links.link import SocketLink
+from quorate.router.links.network import Network, NetworkStream, Transfer
+from quorate.router.links.tlslink import TlsTransfer, accept_secured
+from quorate.router.tls import CLOSED_EARLY, TlsFailed
+from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials
+from quorate.router.tls.tlssession import TlsSession
+from quorate.router.tls.x509 import Certificate
+from quorate.shards.engine.access.audit import Audit, Caller, Outcome
+from quorate.shards.logs import log
+from quorate.shards.runtime.peers.handshake import AUDITED_PORT, Hello, encode_disconnect
+from quorate.shards.runtime.peers.link import PeerLink
+from quorate.shards.runtime.peers.proof import Proof
+from quorate.shards.runtime.process.certificate import objection_to_peer
+from quorate.shards.runtime.process.faults import keep_running
+
+
+class PeerCertificates:
+    """The TLS sessions of this node's connections to its peers. Without TLS there are none."""
+
+    def __init__(
+        self,
+        audit: Audit,
+        *,
+        lapsed_beats_max: int,
+        probe_s: float,
+        connected: Mapping[str, PeerLink],
+        probe: Callable[[str], Awaitable[object]],
+    ) -> None:
+        """The caller keeps ``connected`` up to date. ``probe`` dials the peer of that name once."""
+        self._audit: Final = audit
+        self._lapsed_beats_max: Final = lapsed_beats_max
+        self._probe_s: Final = probe_s
+        self._connected: Final = connected
+        self._probe: Final = probe
+        self._secured: Final[dict[SocketLink, TlsSession]] = {}
+        """The TLS connection below each link."""
+        self._proofs: Final[dict[SocketLink, Proof]] = {}
+        """For each of them that is up."""
+
+    async def accept(
+        self, stream: NetworkStream, host: str, network: Network, credentials: Credentials, timeout_s: float
+    ) -> tuple[Transfer, Caller]:
+        """Carries out the TLS handshake of an incoming connection. Raises OSError, and audits a refusal."""
+        caller = Caller(host)
+
+        def check(certificate: Certificate | None) -> str | None:
+            nonlocal caller
+            caller = Caller(host, "" if certificate is None else certificate.name)
+            return objection_to_peer(certificate)
+
+        try:
+            transfer = await accept_secured(
+                stream, network, credentials, timeout_s, refused=encode_disconnect, check=check
+            )
+        except TlsFailed as error:
+            if str(error) != CLOSED_EARLY:
+                self._audit.note(caller, "connect", AUDITED_PORT, Outcome.REFUSED, plain_reason(error))
+            raise
+        if isinstance(transfer, TlsTransfer):
+            transfer.session.trust()  # Its certificate is a node's.
+        return transfer, caller
+
+    def add(self, link: SocketLink, transfer: Transfer) -> None:
+        """Tracks a new connection, if it uses TLS."""
+        if isinstance(transfer, TlsTransfer):
+            self._secured[link] = transfer.session
+
+    def is_secured(self, link: SocketLink) -> bool:
+        """Whether the connection uses TLS."""
+        return link in self._secured
+
+    def link_up(self, link: SocketLink, boot_id: bytes) -> None:
+        """Begins to review the certificate of the process ``boot_id`` at the other end."""
+        if link in self._secured:
+            self._proofs[link] = Proof(self._secured[link], boot_id)
+
+    def forget(self, link: SocketLink) -> None:
+        """Call this when a connection has ended."""
+        self._secured.pop(link, None)
+        self._proofs.pop(link, None)
+
+    def drop_revoked(self) -> None:
+        """Closes the connections whose certificates were revoked meanwhile."""
+        for link, session in list(self._secured.items()):
+            proof = self._proofs.get(link)
+            if session.is_revoked or (proof is not None and proof.session.is_revoked):
+                log.warning("peer connection closed", reason=NODE_REVOKED)
+                link.close()
+
+    def review(self, peer: PeerLink, nursery: trio.Nursery) -> None:
+        """Asks a peer for its certificate if that is due, and gives up one that shows no valid one."""
+        proof = self._proofs.get(peer.link)
+        if proof is None:
+            return
+        lapse = proof.lapse
+        proof.lapsed_beats = proof.lapsed_beats + 1 if lapse else 0
+        if proof.lapsed_beats > self._lapsed_beats_max:
+            self._distrust(peer, lapse)
+        elif proof.is_due and not proof.is_probing:
+            proof.is_probing = True
+            nursery.start_soon(keep_running, f"probing {peer.name}", self._ask_for_proof, peer.name, proof)
+
+    async def _ask_for_proof(self, name: str, proof: Proof) -> None:
+        await self._probe(name)
+        if proof.is_due:
+            await trio.sleep(self._probe_s)
+        proof.is_probing = False
+
+    def take_proof(self, probe: SocketLink, theirs: Hello) -> None:
+        """Lets a probe's certificate count for the connection to the same process."""
+        peer, session = self._connected.get(theirs.name), self._secured.get(probe)
+        proof = None if peer is None else self._proofs.get(peer.link)
+        if proof is not None and session is not None and proof.boot_id == theirs.boot_id:
+            proof.take(session)
+
+    def end_if_revoked(self, name: str, reason: str | None) -> None:
+        """Ends the connection to a peer if a probe has failed because either node is revoked."""
+        if reason in (REVOKED, NODE_REVOKED) and name in self._connected:
+            self._distrust(self._connected[name], reason)
+
+    @staticmethod
+    def _distrust(peer: PeerLink, reason: str) -> None:
+        log.warning("peer connection closed", peer=peer.name, reason=reason)
+        peer.end(reason)
