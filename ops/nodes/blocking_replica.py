@@ -15,8 +15,8 @@ from quorate.ops.cli import logs
 from quorate.ops.nodes.replica import ReplicaConfig, checked_config
 from quorate.primitives.public import publish
 from quorate.router.blocking.client import client_of
-from quorate.router.blocking.client_thread import Sessions
 from quorate.router.blocking.handles_generated import Client
+from quorate.router.blocking.sessions import Sessions
 from quorate.router.blocking.waits import reached
 from quorate.router.client.client import attach
 from quorate.router.client.trio_driver import dial_tcp

@@ -1,6 +1,7 @@
 """The client for threads: the async client on a thread of its own, which other threads hand their calls to.
 
-- ``client_thread.py``: ``ClientThread``, and what happens to it at Ctrl-C, a fork and the program's exit
+- ``client_thread.py``: ``ClientThread``, which runs the calls; ``shutdown.py``: how its session ends
+- ``sessions.py``: one such thread in each process; ``processes.py``: forks, and the program's exit
 - ``calls.py``, ``order.py``, ``copies.py``: one call, its place among the others, and its arguments
 - ``states.py``: the life of a call; ``taskless.py``: how plain calls run without a task
 - ``blocks.py``: ``async with`` blocks and iterations that tasks of that thread are in for other threads

@@ -7,9 +7,10 @@ from functools import partial
 
 from quorate.primitives.errors import ClusterMismatch
 from quorate.router.addresses import VARIABLE, parse_url
-from quorate.router.blocking.client_thread import Attach, Sessions
+from quorate.router.blocking.client_thread import Attach
 from quorate.router.blocking.guards import check_uwsgi
 from quorate.router.blocking.handles_generated import Client
+from quorate.router.blocking.sessions import Sessions
 from quorate.router.client.client import connect as connect_async
 from quorate.router.tls.certificates import Tls
 

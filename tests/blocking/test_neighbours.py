@@ -16,7 +16,7 @@ import pytest
 
 import quorate.blocking
 from quorate import ClusterMismatch, SessionLost
-from quorate.router.blocking import client_thread
+from quorate.router.blocking import client_thread, shutdown
 from quorate.testing import cluster
 from tests.blocking.test_processes import finish, start
 from tests.helpers.devprocess import environment, free_port
@@ -205,7 +205,7 @@ check()
 
 
 def test_closing_lets_submitted_writes_finish(node, client, monkeypatch):
-    monkeypatch.setattr(client_thread, "FINISH_SECONDS", GUARD_S)
+    monkeypatch.setattr(shutdown, "FINISH_SECONDS", GUARD_S)
     with quorate.blocking.connect(node.url) as new:
         new.submit(new.queue("never filled").take)
         for _ in range(10):

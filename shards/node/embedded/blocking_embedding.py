@@ -9,8 +9,8 @@ from typing import Any, Self
 from weakref import ref
 
 from quorate.router.blocking.client import end_with
-from quorate.router.blocking.client_thread import Sessions
 from quorate.router.blocking.handles_generated import Client
+from quorate.router.blocking.sessions import Sessions
 from quorate.router.client import client as async_client
 from quorate.shards.node.embedded import embedding
 
@@ -31,8 +31,8 @@ def embedded(
         with quorate.blocking.embedded("data") as client:
             client.counter("visits").increment()
 
-    The arguments are those of ``quorate.embedded``. The node starts with the block, or without one with
-    the client's first call. It stops when the client is closed: at the end of the block, by
+    The arguments are those of ``quorate.embedded``. The node starts when the block is entered or, without a
+    block, at the client's first call. It stops when the client is closed: at the end of the block, by
     :meth:`Client.close`, or when the program exits.
 
     Starting the node raises ``DirectoryInUse`` if the directory is already open, in this process or in
@@ -69,6 +69,6 @@ class _EmbeddedClient(Client):
     """The client of an embedded node."""
 
     def __enter__(self) -> Self:
-        """Starts the node, and returns itself."""
+        """Starts the node, and returns this client."""
         self.reach()
         return super().__enter__()

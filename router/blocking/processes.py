@@ -1,0 +1,145 @@
+"""Ends the sessions of blocking clients when the process exits, and leaves them to the parent at a fork.
+
+Importing this module registers the handlers for both.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+import time
+from contextlib import suppress
+from datetime import UTC, datetime
+from importlib import import_module
+from typing import Any, Final, Protocol
+from weakref import WeakSet
+
+import anyio
+
+from quorate.primitives.runtime.exiting import after_exit_handlers
+from quorate.primitives.wire.codec import encode_given
+from quorate.router.blocking.waits import steady_seconds
+from quorate.router.client.driver import leave_to_parent
+
+EXIT_SECONDS: Final = 3.0
+"""How long the exit of the interpreter waits for sessions to end. That takes another second at most."""
+_CLOSER: Final = "quorate closer"
+_LAST: Final = -100
+"""The priority of a finalizer of ``multiprocessing`` that runs after those of the program."""
+
+
+class Running(Protocol):
+    """The thread of a client, with its session."""
+
+    def stop_at_exit(self) -> None:
+        """Begins to end the session."""
+
+    def join(self, seconds: float) -> None:
+        """Waits for the end of the thread."""
+
+    def abandon(self) -> None:
+        """Leaves the session to the process that this one was forked from."""
+
+
+class Renewable(Protocol):
+    """A client that a forked process can use."""
+
+    def renew(self) -> None:
+        """Prepares a session for the forked process."""
+
+
+running_threads: Final[set[Running]] = set()
+"""The client threads that run in this process. Each adds and removes itself."""
+_clients: Final[WeakSet[Renewable]] = WeakSet()
+_process: Final = [os.getpid()]
+"""The process for which these clients are."""
+_noticing: Final = threading.Lock()
+
+
+def _stop_all() -> None:
+    """Ends all sessions when the process exits, and only daemon threads are left."""
+    notice_fork()
+    threads = list(running_threads)
+    for thread in threads:
+        thread.stop_at_exit()
+    deadline = steady_seconds() + EXIT_SECONDS
+    with suppress(KeyboardInterrupt):  # The user does not want to wait.
+        for thread in threads:
+            thread.join(deadline - steady_seconds())
+
+
+def _stop_in_worker(**_: object) -> None:
+    """Ends all sessions when a worker process exits. If it still has to wait for threads, their calls go on
+    until they have ended."""
+    if _program_threads():
+        threading.Thread(target=_stop_after_threads, name=_CLOSER, daemon=False).start()
+    else:
+        _stop_all()
+
+
+def _stop_after_threads() -> None:
+    while threads := _program_threads():
+        with suppress(RuntimeError):  # It is about to start.
+            threads[0].join()
+    _stop_all()
+
+
+def _program_threads() -> list[threading.Thread]:
+    """The other threads that keep the process alive."""
+    own = (threading.current_thread(), threading.main_thread())
+    return [one for one in threading.enumerate() if not (one.daemon or one in own or one.name == _CLOSER)]
+
+
+def end_with_worker_process() -> None:
+    """Worker processes of ``multiprocessing`` and Celery exit without ``atexit``; they tell in other ways."""
+    util: Any = sys.modules.get("multiprocessing.util")
+    if util is not None and sys.modules["multiprocessing"].parent_process() is not None:
+        util.Finalize(None, _stop_in_worker, exitpriority=_LAST)
+    signals: Any = sys.modules.get("celery.signals")
+    if signals is not None:
+        signals.worker_process_shutdown.connect(_stop_in_worker, weak=False)
+
+
+def wait_for_exit() -> None:
+    """Parks a daemon thread until the interpreter ends it."""
+    while True:
+        time.sleep(3600)
+
+
+def renew_after_forks(client: Renewable) -> None:
+    """Makes each forked process renew ``client``, for as long as the program keeps it."""
+    _clients.add(client)
+
+
+def notice_fork() -> None:
+    """Lets all clients start again if this process was forked without Python's knowledge, as uWSGI does."""
+    if _process[0] != os.getpid():
+        with _noticing:
+            if _process[0] != os.getpid():
+                leave_to_parent()
+                _after_fork()
+
+
+def _after_fork() -> None:
+    for thread in running_threads:
+        thread.abandon()
+    running_threads.clear()
+    for client in list(_clients):
+        client.renew()
+    _process[0] = os.getpid()
+
+
+def _load_for_threads() -> None:
+    """Imports what the client's thread would import later. A process that is forked in the middle of an
+    import has half a module, and a lock that no thread releases."""
+    anyio.get_available_backends()
+    import_module("encodings.idna")
+    import_module("quorate.primitives.handles.transaction")
+    encode_given(datetime.now(UTC))  # cbor2 then imports the modules of all classes that it knows.
+
+
+_load_for_threads()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
+after_exit_handlers(_stop_all)

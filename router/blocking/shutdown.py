@@ -1,0 +1,150 @@
+"""Ends the session of a blocking client in order, and tells later calls why it has ended.
+
+Submitted writes get a moment to finish. Then grants that no thread has taken are withdrawn. If other threads
+still work under their grants, the session lasts until they have released them.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection, Iterable
+from copy import copy
+from typing import Any, Final, Protocol
+from weakref import WeakKeyDictionary
+
+import trio
+
+from quorate.primitives.errors import ClientClosed, OutcomeUnknown
+from quorate.router.blocking.calls import CLOSED, Call
+from quorate.router.blocking.states import ABANDON, GIVEN_UP, RUNNING
+from quorate.router.client.outages import warn
+
+FINISH_SECONDS: Final = 1.0
+"""How long a closing client waits for submitted writes."""
+IDLE_SECONDS: Final = 1.0
+"""How often a client that the program has dropped checks whether it still holds anything."""
+_LOOK_SECONDS: Final = 0.005
+
+
+class Holder(Protocol):
+    """A grant of the blocking client."""
+
+    _was_entered: bool
+
+    def _is_held(self) -> bool:
+        """Whether it is neither released nor really lost."""
+
+    def _give_notice(self) -> None:
+        """Shows it as lost, so that its thread stops working."""
+
+
+class Shutdown:
+    """The end of one session. Its async methods run on the client's thread."""
+
+    def __init__(
+        self,
+        running: Collection[Call],
+        feeds: Collection[Any],
+        *,
+        take_untaken: Callable[[], list[Call]],
+        is_exiting: Callable[[], bool],
+    ) -> None:
+        """The client's thread keeps ``running`` and ``feeds`` up to date. ``take_untaken`` hands over the
+        calls whose grants no thread has taken yet. ``is_exiting`` tells whether the interpreter exits."""
+        self._running: Final = running
+        self._feeds: Final = feeds
+        self._take_untaken: Final = take_untaken
+        self._is_exiting: Final = is_exiting
+        self.holders: Final[WeakKeyDictionary[Holder, threading.Thread]] = WeakKeyDictionary()
+        """For each grant: the thread that has acquired it, or entered its block."""
+        self._awaited: dict[Holder, threading.Thread] = {}
+        """Those for which the session goes on, although the client is closed."""
+        self._cut_off: Final[set[Call]] = set()
+        """The calls that were cancelled then."""
+        self._unfinished = 0
+        """The number of submitted writes that closing has ended."""
+        self.failure: Exception | None = None
+        """The error that ended the session, which calls raise from then on."""
+        self.crash: BaseException | None = None
+        """The unexpected error that ended the thread."""
+
+    def await_holders(self, threads: Collection[threading.Thread], *, only_blocks: bool) -> bool:
+        """Makes :meth:`run` wait for the grants that ``threads`` hold. Returns False if there are none."""
+        for reference in self.holders.keyrefs():  # Other threads may add grants meanwhile.
+            grant = reference()
+            if grant is None or (only_blocks and not grant._was_entered):
+                continue
+            if grant._is_held() and self.holders[grant] in threads:
+                self._awaited[grant] = self.holders[grant]
+        return bool(self._awaited)
+
+    def forget_holders(self) -> None:
+        """Undoes :meth:`await_holders`."""
+        self._awaited = {}
+
+    async def stop_when_idle(self, groups: Iterable[Any], stop: Callable[[], None]) -> None:
+        """Calls ``stop`` once no call runs, and the session holds nothing in any of its ``groups``."""
+        while self._running or any(group.holds_anything for group in groups):  # noqa: ASYNC110
+            await trio.sleep(IDLE_SECONDS)
+        stop()
+
+    async def run(self, cancel: Callable[[Call], None]) -> None:
+        """Returns when the session may end. ``cancel`` cancels a running call."""
+        await self._finish_writes()
+        await self._withdraw_untaken()
+        if self._awaited:
+            await self._wait_for_holders(cancel)
+
+    async def _finish_writes(self) -> None:
+        """Counts the writes that closing ends, for the log: the program may never check their futures."""
+        writes = [call for call in self._running if call.is_submitted_write and self.failure is None]
+        with trio.move_on_after(FINISH_SECONDS):
+            while writes := [call for call in writes if call.work == RUNNING and call.is_wanted()]:  # noqa: ASYNC110
+                await trio.sleep(_LOOK_SECONDS)
+        self._unfinished = sum(call.work == RUNNING for call in writes)
+
+    async def _withdraw_untaken(self) -> None:
+        """Withdraws the calls whose grants no thread has taken yet, because the session ends."""
+        calls = self._take_untaken()
+        async with trio.open_nursery() as nursery:
+            for feed in self._feeds:
+                nursery.start_soon(feed.withdraw)
+            for call in calls:
+                call.fate = ABANDON[call.fate]
+                if call.fate == GIVEN_UP:
+                    nursery.start_soon(call.withdraw)
+                else:
+                    call.delivery.acknowledge()
+
+    async def _wait_for_holders(self, cancel: Callable[[Call], None]) -> None:
+        """Ends all calls and tells the holders, since each may wait for the client's end."""
+        self._cut_off.update(self._running)
+        for call in self._cut_off:
+            cancel(call)
+        for grant in self._awaited:
+            grant._give_notice()
+        while not self._is_exiting():
+            await trio.sleep(_LOOK_SECONDS)
+            if not any(grant._is_held() and one.is_alive() for grant, one in self._awaited.items()):
+                break
+        await self._withdraw_untaken()
+
+    def report_unfinished(self) -> None:
+        """Logs once how many submitted writes did not finish."""
+        left, self._unfinished = self._unfinished, 0
+        if left:
+            warn(f"the client closed with {left} submitted calls unfinished: wait for their futures first")
+
+    def error(self) -> Exception:
+        """The error of calls after the end of the session."""
+        if self.failure is not None:
+            return copy(self.failure)  # Several threads may raise it.
+        error = ClientClosed(CLOSED)
+        error.__cause__ = self.crash
+        return error
+
+    def error_of_cancelled(self, call: Call) -> Exception | None:
+        """The error of a cancelled call; None unless the shutdown has cancelled it."""
+        if call not in self._cut_off:
+            return None
+        return OutcomeUnknown(f"the client was closed during {call}") if call.is_write else self.error()
