@@ -29,6 +29,7 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_CLEARED_MEMBERS
 from quorate.primitives.replicated.machine import NO_KEY, Context, View
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.operations import ENTRY_HEADER
@@ -350,7 +351,10 @@ def session_ended(ctx: Context, session: int) -> bool:
         else:  # The entry was already cleared.
             entries.delete(at)
             ctx.release(event_id_of(row))
-            _unbind(ctx, at, row)
+            if ctx.level >= LEVEL_OF_CLEARED_MEMBERS:
+                _unhook(ctx, at, row)
+            else:
+                _unbind(ctx, at, row)
     return len(rows) < SLICE_BOUND
 
 

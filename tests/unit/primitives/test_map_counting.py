@@ -9,11 +9,14 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import UpgradeNeeded
+from quorate.primitives.levels import LEVEL_OF_CLEARED_MEMBERS
 from quorate.primitives.replicated.entries import MEMBERS, SLICE_ROWS
 from quorate.primitives.types.map.handle import Added, Map
 from quorate.primitives.types.map.handle_waiting import KEYS_WATCHED_MAX
-from quorate.primitives.types.map.machine import Op
-from tests.helpers.local_group import Group
+from quorate.primitives.types.map.machine import Flag, MapMachine, Op
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.records import Marker, encode_entry, encode_marker
+from tests.helpers.local_group import Group, OnePrimitive
 from tests.helpers.local_port import LocalPort
 
 
@@ -29,6 +32,20 @@ def m(group: Group) -> Map:
 
 def members(group: Group) -> int:
     return sum(key[14] == MEMBERS for key in group.state())
+
+
+@pytest.mark.parametrize("level", [LEVEL_OF_CLEARED_MEMBERS - 1, LEVEL_OF_CLEARED_MEMBERS])
+def test_a_session_that_ends_during_a_clear_leaves_members_behind_only_in_old_entries(level: int) -> None:
+    one = OnePrimitive("m", MapMachine.TYPE)
+    one.group.applier.apply(encode_entry(one.group.now_ms, [encode_marker(Marker(b""))], level))
+    (owner,) = one.sessions(1)
+    for key in range(4 * SLICE_ROWS):
+        assert one.do(owner, Op.ADD_ONCE_FOR, encode_key(key), encode_key("x"), 0, Flag.SESSION).code == 0
+    assert one.do(owner, Op.CLEAR).code == 0
+    owner.expire()
+    for _ in range(100):
+        one.group.fire()
+    assert (members(one.group) > 0) == (level < LEVEL_OF_CLEARED_MEMBERS)
 
 
 async def test_each_member_counts_once_for_each_key(m: Map) -> None:
