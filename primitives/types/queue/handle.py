@@ -157,7 +157,8 @@ class Queue(WatchedHandle, Generic[V]):
         served in the order of their calls.
 
         Raises SessionLost if the lease is lost while waiting, Overloaded if too many callers wait. A
-        cancelled call leaves the queue as it was; withdrawing may take up to a second.
+        cancelled call leaves the queue as it was, unless the session ends first; withdrawing may take up to a
+        second.
         """
         answer = await self._port.command(self._ref, Op.TAKE, [], deferred=True)
         return self._taken(answer.result)
