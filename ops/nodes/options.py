@@ -20,6 +20,10 @@ To add an option to ``quorate serve``, say ``--watches-max``:
 
 A parser sees one value. Checks that involve several options, and defaults that depend on other options,
 belong in ``config.py``. ``quorate dev`` passes on each field of ``DevOptions`` that is named like an option.
+
+``ReplicaConfig`` and ``DevOptions`` only pass values on to :class:`Options`. They list their fields because
+type checkers need them spelled out, and each has its own order and help. The tests of step 4 compare their
+names, and the defaults that their help states, with this module.
 """
 
 from __future__ import annotations

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import ast
 import inspect
 import re
 from dataclasses import fields, replace
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -12,7 +14,7 @@ import pytest
 from quorate.ops.cli.helptext import helps_of
 from quorate.ops.cli.program import Command
 from quorate.ops.commands.cluster import start
-from quorate.ops.nodes import config
+from quorate.ops.nodes import config, replica
 from quorate.ops.nodes.dev import PER_NODE, DevOptions, command, layout
 from quorate.ops.nodes.host_processes import settings_of
 from quorate.ops.nodes.options import DECLARED, Options, as_flags, flag_of, merge
@@ -80,6 +82,29 @@ def test_help_states_the_default_that_the_node_has(name: str) -> None:
         assert options.parsed(name) == Options().parsed(name)
     else:
         assert config.settings(options) == config.settings(Options(**BASE)), f"{flag} has another default"
+
+
+def helps_of_replica() -> dict[str, str]:
+    """The docstrings of the fields of ``ReplicaConfig``."""
+    module = ast.parse(inspect.getsource(replica))
+    (kind,) = (one for one in module.body if isinstance(one, ast.ClassDef) and one.name == "ReplicaConfig")
+    return {
+        ast.unparse(field.target): ast.literal_eval(text.value)
+        for field, text in pairwise(kind.body)
+        if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr)
+    }
+
+
+@pytest.mark.parametrize(
+    "helps", [helps_of(Command(start.dev, "dev")), helps_of_replica()], ids=["dev", "api"]
+)
+def test_dev_and_replica_config_state_the_defaults_that_the_node_has(helps: dict[str, str]) -> None:
+    stated = re.compile(r"(?<=Default: )\d[\w.]*(?=\.$)|\d+(?= by default[.;])")
+    found = {name: match[0] for name, text in helps.items() if (match := stated.search(text))}
+    assert found
+    for name, default in found.items():
+        options = merge(SERVE.bind([f"--{flag_of(name)}", default])[1]["options"], Options(**BASE))
+        assert config.settings(options) == config.settings(Options(**BASE)), f"{name} has another default"
 
 
 def test_replica_config_has_each_option() -> None:
