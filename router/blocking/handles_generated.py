@@ -1212,7 +1212,8 @@ class Queue(Handle, Generic[V]):
         served in the order of their calls.
 
         Raises SessionLost if the lease is lost while waiting, Overloaded if too many callers wait. A
-        cancelled call leaves the queue as it was; withdrawing may take up to a second.
+        cancelled call leaves the queue as it was, unless the session ends first; withdrawing may take up to a
+        second.
         """
         return self._call(timeout, "take")
 
@@ -3358,9 +3359,9 @@ class Etcd(Handle):
     """The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and the
     same revisions.
 
-    Nodes that serve etcd's API use the key space of a namespace that is called ``etcd``, as by default here.
-    Its revisions are etcd's: the first change has revision 2, and each call that changes something adds 1.
-    Keys and values that are given as text are encoded as UTF-8.
+    Nodes that serve etcd's API use each namespace's key space with the name ``etcd``, which is also this
+    handle's default name. Its revisions are etcd's: the first change has revision 2, and each call that
+    changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
 
     Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
     a restore from a backup, and if the key space is deleted and created again, the revisions skip far
@@ -3410,8 +3411,8 @@ class Etcd(Handle):
     def put(
         self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: float | None = None
     ) -> int:
-        """Sets the entry and returns its revision. With ``lease``, the id of one, the entry is removed when
-        that ends. Raises CommandRefused if it has ended.
+        """Sets the entry and returns its revision. With the id of a ``lease``, the entry is removed when that
+        lease ends. Raises CommandRefused if it has already ended.
         """
         return self._call(timeout, "put", key, value, lease=lease)
 
@@ -3425,14 +3426,14 @@ class Etcd(Handle):
         self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
         timeout: float | None = None
     ) -> bool:
-        """Sets the entry if ``revision`` is still that of its last change (0: if there is none). Returns
+        """Sets the entry if it was last changed at ``revision`` or, with 0, if there is no entry. Returns
         whether it did.
         """
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
     def remove(self, key: str | bytes, *, revision: int | None = None, timeout: float | None = None) -> bool:
-        """Removes the entry if there is one, with ``revision`` only if that is still the one of its last
-        change. Returns whether it did.
+        """Removes the entry, and returns whether it did. With ``revision``, it does so only if the entry was
+        last changed at that revision.
         """
         return self._call(timeout, "remove", key, revision=revision)
 
@@ -3443,9 +3444,9 @@ class Etcd(Handle):
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
 
         Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
-        rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
-        Each result shows the state at its own step, however large it is. Raises CommandRefused with etcd's
-        own text, and TooLarge for a request of more than 1.5 MiB.
+        rules are etcd's: up to 128 checks and 128 steps in each branch, and no key twice among puts and
+        deletes. Each result shows the state at its own step, however large it is. Raises CommandRefused with
+        etcd's own text, and TooLarge for a request of more than 1.5 MiB.
         """
         return self._call(
             timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
@@ -3488,8 +3489,9 @@ class Etcd(Handle):
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
     def grant(self, ttl: int, *, lease: int = 0, timeout: float | None = None) -> int:
-        """Creates a lease and returns its id, for entries that are removed when it ends: ``ttl`` seconds
-        after the last :meth:`renew`. ``lease`` chooses the id. Raises CommandRefused if that lease exists.
+        """Creates a lease and returns its id. The lease ends ``ttl`` seconds after the grant or the last
+        :meth:`renew`, and its entries are then removed. ``lease`` chooses the id. Raises CommandRefused if
+        that lease exists.
         """
         return self._call(timeout, "grant", ttl, lease=lease)
 
@@ -3543,8 +3545,8 @@ class Etcd(Handle):
         first change. Raises Compacted if the history begins later. ``key`` or ``prefix`` limit the events,
         and ``previous`` adds the entries as they were before. ``position`` continues another watch.
 
-        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal, also
-        one by a lease that has ended.
+        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal,
+        including one at the end of a lease.
         """
         return self._iterate(
             timeout, "watch", key, prefix=prefix, revision=revision, previous=previous, progress=progress,

@@ -1716,7 +1716,8 @@ func (h QueueSteps[V]) Take() *Step[V] {
 // served in the order of their calls.
 //
 // Fails with [ErrSessionLost] if the lease is lost while waiting, [ErrOverloaded] if too many callers wait. A
-// cancelled call leaves the queue as it was; withdrawing may take up to a second.
+// cancelled call leaves the queue as it was, unless the session ends first; withdrawing may take up to a
+// second.
 func (h Queue[V]) Take(ctx context.Context) (V, error) {
 	return h.Step().Take().run(ctx)
 }
@@ -7233,9 +7234,9 @@ func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, er
 // Etcd is the entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and
 // the same revisions.
 //
-// Nodes that serve etcd's API use the key space of a namespace that is called etcd, as by default here. Its
-// revisions are etcd's: the first change has revision 2, and each call that changes something adds 1. Keys
-// and values that are given as text are encoded as UTF-8.
+// Nodes that serve etcd's API use each namespace's key space with the name etcd, which is also this handle's
+// default name. Its revisions are etcd's: the first change has revision 2, and each call that changes
+// something adds 1. Keys and values that are given as text are encoded as UTF-8.
 //
 // Every earlier revision can be read until Compact. Reading an older one fails with [ErrCompacted]. After a
 // restore from a backup, and if the key space is deleted and created again, the revisions skip far ahead.
@@ -7306,8 +7307,8 @@ func (h EtcdSteps) Put(key []byte, value []byte, options ...Option) *Step[int64]
 	return s
 }
 
-// Put sets the entry and returns its revision. With WithLease, the id of one, the entry is removed when that
-// ends. Fails with [ErrCommandRefused] if it has ended.
+// Put sets the entry and returns its revision. With the id of a WithLease, the entry is removed when that
+// lease ends. Fails with [ErrCommandRefused] if it has already ended.
 //
 // Options: [WithLease].
 func (h Etcd) Put(ctx context.Context, key []byte, value []byte, options ...Option) (int64, error) {
@@ -7342,7 +7343,7 @@ func (h EtcdSteps) Replace(key []byte, value []byte, revision int64, options ...
 	return s
 }
 
-// Replace sets the entry if revision is still that of its last change (0: if there is none). Returns whether
+// Replace sets the entry if it was last changed at revision or, with 0, if there is no entry. Returns whether
 // it did.
 //
 // Options: [WithLease].
@@ -7359,8 +7360,8 @@ func (h EtcdSteps) Remove(key []byte, options ...Option) *Step[bool] {
 	return s
 }
 
-// Remove removes the entry if there is one, with WithRevision only if that is still the one of its last
-// change. Returns whether it did.
+// Remove removes the entry, and returns whether it did. With WithRevision, it does so only if the entry was
+// last changed at that revision.
 //
 // Options: [WithRevision].
 func (h Etcd) Remove(ctx context.Context, key []byte, options ...Option) (bool, error) {
@@ -7381,9 +7382,9 @@ func (h EtcdSteps) Transact(checks []EtcdCheck, then []EtcdStep, otherwise []Etc
 // Transact runs the steps of then if all checks hold, and those of otherwise if not, atomically.
 //
 // Steps are EtcdPut, EtcdDelete, EtcdRange and EtcdTransaction. The rules are etcd's: up to 128 checks and
-// 128 steps each way, and no key twice among puts and deletes. Each result shows the state at its own step,
-// however large it is. Fails with [ErrCommandRefused] with etcd's own text, and [ErrTooLarge] for a request
-// of more than 1.5 MiB.
+// 128 steps in each branch, and no key twice among puts and deletes. Each result shows the state at its own
+// step, however large it is. Fails with [ErrCommandRefused] with etcd's own text, and [ErrTooLarge] for a
+// request of more than 1.5 MiB.
 func (h Etcd) Transact(ctx context.Context, checks []EtcdCheck, then []EtcdStep, otherwise []EtcdStep) (EtcdResult, error) {
 	return h.Step().Transact(checks, then, otherwise).run(ctx)
 }
@@ -7443,8 +7444,9 @@ func (h EtcdSteps) Grant(ttl int64, options ...Option) *Step[int64] {
 	return s
 }
 
-// Grant: creates a lease and returns its id, for entries that are removed when it ends: ttl seconds after the
-// last Renew. WithLease chooses the id. Fails with [ErrCommandRefused] if that lease exists.
+// Grant: creates a lease and returns its id. The lease ends ttl seconds after the grant or the last Renew,
+// and its entries are then removed. WithLease chooses the id. Fails with [ErrCommandRefused] if that lease
+// exists.
 //
 // Options: [WithLease].
 func (h Etcd) Grant(ctx context.Context, ttl int64, options ...Option) (int64, error) {
@@ -7567,8 +7569,8 @@ var methodEtcd_Watch = method{path: "/quorate.v1.EtcdService/Watch", position: 2
 // change. Fails with [ErrCompacted] if the history begins later. "key" or "prefix" limit the events, and
 // "previous" adds the entries as they were before. "position" continues another watch.
 //
-// Events are "put" and "removed". The value is an "EtcdEntry", or nothing for a removal, also one by a lease
-// that has ended.
+// Events are "put" and "removed". The value is an "EtcdEntry", or nothing for a removal, including one at the
+// end of a lease.
 //
 // Options: [WithKey], [WithPrefix], [WithRevision], [WithPrevious], [WithProgress], [After].
 func (h Etcd) Watch(ctx context.Context, options ...Option) iter.Seq2[EtcdEvent, error] {

@@ -2228,10 +2228,10 @@ type EtcdEntry struct {
 	// The revision at which the key was created.
 	CreateRevision int64
 
-	// The number of changes since then, from 1 on.
+	// The number of puts since the key was created, including the first.
 	Version int64
 
-	// The id of the lease with which the entry ends; 0: none.
+	// The id of the lease that the entry is attached to; 0: none.
 	Lease int64
 }
 
@@ -2254,9 +2254,9 @@ func getEtcdEntry(m field, it *EtcdEntry) {
 	}
 }
 
-// EtcdCheck is a condition of a transaction: Target (EtcdTarget) of the entry is related (EtcdRelation) to
-// Number or, for VALUE, to WithValue. A missing entry has 0 everywhere, and fails each check of its value.
-// With RangeEnd all entries of the range must hold.
+// EtcdCheck is a condition of a transaction. It compares the entry's field Target (EtcdTarget) by Relation
+// (EtcdRelation) with Number or, for VALUE, with WithValue. A missing entry has 0 in all its numbers, and
+// fails every check of its value. With RangeEnd, the check must hold for all entries of the range.
 type EtcdCheck struct {
 	Key []byte
 
@@ -2344,7 +2344,7 @@ func putEtcdDelete(w *writer, n int, it EtcdDelete) {
 	w.enclose(n, start)
 }
 
-// EtcdRange reads an entry, or a range of them. Filters of 0 let everything pass.
+// EtcdRange reads an entry, or a range of them. A filter of 0 is off.
 type EtcdRange struct {
 	Key []byte
 
@@ -2354,7 +2354,7 @@ type EtcdRange struct {
 	// Read as it was at that revision; 0: now.
 	Revision int64
 
-	// The most entries to return; 0: all.
+	// The maximum number of entries to return; 0: all.
 	Limit int64
 
 	// Added up. 1: only keys, 2: only the count, 4: in reverse, 8: without a count.
@@ -2383,8 +2383,8 @@ func putEtcdRange(w *writer, n int, it EtcdRange) {
 	w.enclose(n, start)
 }
 
-// EtcdTransaction steps that run at one moment: those of Then if all checks hold, and those of Otherwise if
-// not. The checks of a transaction within another one are judged before the first step of all runs.
+// EtcdTransaction steps that run atomically: those of Then if all checks hold, and those of Otherwise if not.
+// All checks, including those of nested transactions, are evaluated before the first step runs.
 type EtcdTransaction struct {
 	Checks []EtcdCheck
 
@@ -2404,7 +2404,7 @@ func putEtcdTransaction(w *writer, n int, it EtcdTransaction) {
 
 // EtcdResult is the result of a transaction.
 type EtcdResult struct {
-	// The revision after it.
+	// The key space's revision after the transaction.
 	Revision int64
 
 	// Whether all checks held.
@@ -2459,7 +2459,7 @@ type EtcdDeleted struct {
 	// How many entries it has removed.
 	Deleted int64
 
-	// With PREVIOUS.
+	// The removed entries, if the step has PREVIOUS.
 	Entries []EtcdEntry
 }
 
@@ -2478,13 +2478,13 @@ func getEtcdDeleted(m field, it *EtcdDeleted) {
 type EtcdPage struct {
 	Entries []EtcdEntry
 
-	// The entries of the whole range, whatever its limit and filters are.
+	// The number of entries in the whole range, regardless of limit and filters.
 	Total int64
 
-	// false: there are more than Total, which UNCOUNTED permits.
+	// false if counting stopped at Total, which UNCOUNTED permits.
 	IsCounted bool
 
-	// The key behind which to go on reading, if the limit has kept entries out; empty: nothing follows.
+	// The key after which to continue if the limit has cut the result short; empty if nothing follows.
 	After []byte
 }
 
@@ -2545,10 +2545,10 @@ func getEtcdLease(m field, it *EtcdLease) {
 
 // EtcdHistory is the range of revisions of a key space that can be read.
 type EtcdHistory struct {
-	// 0: all.
+	// The oldest revision that can be read; 0 if nothing is compacted.
 	Oldest int64
 
-	// The present one.
+	// The current revision.
 	Latest int64
 }
 

@@ -10,9 +10,10 @@ import java.util.concurrent.CompletableFuture;
  * The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and
  * the same revisions.
  *
- * <p>Nodes that serve etcd's API use the key space of a namespace that is called <code>etcd</code>,
- * as by default here. Its revisions are etcd's: the first change has revision 2, and each call that
- * changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
+ * <p>Nodes that serve etcd's API use each namespace's key space with the name <code>etcd</code>,
+ * which is also this handle's default name. Its revisions are etcd's: the first change has revision
+ * 2, and each call that changes something adds 1. Keys and values that are given as text are encoded
+ * as UTF-8.
  *
  * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
  * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
@@ -51,8 +52,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Sets the entry and returns its revision. With <code>lease</code>, the id of one, the entry is
-     * removed when that ends. Throws CommandRefusedException if it has ended.
+     * Sets the entry and returns its revision. With the id of a <code>lease</code>, the entry is removed
+     * when that lease ends. Throws CommandRefusedException if it has already ended.
      *
      * @param options <code>lease</code> (Long), <code>timeout</code>
      */
@@ -70,7 +71,7 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Sets the entry if <code>revision</code> is still that of its last change (0: if there is none).
+     * Sets the entry if it was last changed at <code>revision</code> or, with 0, if there is no entry.
      * Returns whether it did.
      *
      * @param options <code>lease</code> (Long), <code>timeout</code>
@@ -80,8 +81,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Removes the entry if there is one, with <code>revision</code> only if that is still the one of its
-     * last change. Returns whether it did.
+     * Removes the entry, and returns whether it did. With <code>revision</code>, it does so only if the
+     * entry was last changed at that revision.
      *
      * @param options <code>revision</code> (Long), <code>timeout</code>
      */
@@ -94,10 +95,10 @@ public final class DistributedEtcd {
      * <code>otherwise</code> if not, atomically.
      *
      * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
-     * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps each way, and no
-     * key twice among puts and deletes. Each result shows the state at its own step, however large it is.
-     * Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of more
-     * than 1.5 MiB.
+     * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps in each branch,
+     * and no key twice among puts and deletes. Each result shows the state at its own step, however large
+     * it is. Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of
+     * more than 1.5 MiB.
      *
      * @param options <code>timeout</code>
      */
@@ -153,9 +154,9 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Creates a lease and returns its id, for entries that are removed when it ends: <code>ttl</code>
-     * seconds after the last <code>renew</code>. <code>lease</code> chooses the id. Throws
-     * CommandRefusedException if that lease exists.
+     * Creates a lease and returns its id. The lease ends <code>ttl</code> seconds after the grant or the
+     * last <code>renew</code>, and its entries are then removed. <code>lease</code> chooses the id.
+     * Throws CommandRefusedException if that lease exists.
      *
      * @param options <code>lease</code> (Long), <code>timeout</code>
      */
@@ -239,7 +240,7 @@ public final class DistributedEtcd {
      * entries as they were before. <code>position</code> continues another watch.
      *
      * <p>Events are <code>put</code> and <code>removed</code>. The value is an <code>EtcdEntry</code>, or
-     * nothing for a removal, also one by a lease that has ended.
+     * nothing for a removal, including one at the end of a lease.
      *
      * @param options <code>key</code> (byte[]), <code>prefix</code> (byte[]), <code>revision</code>
      * (Long), <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>position</code>
@@ -323,8 +324,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Sets the entry and returns its revision. With <code>lease</code>, the id of one, the entry is
-         * removed when that ends. Throws CommandRefusedException if it has ended.
+         * Sets the entry and returns its revision. With the id of a <code>lease</code>, the entry is removed
+         * when that lease ends. Throws CommandRefusedException if it has already ended.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -342,7 +343,7 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Sets the entry if <code>revision</code> is still that of its last change (0: if there is none).
+         * Sets the entry if it was last changed at <code>revision</code> or, with 0, if there is no entry.
          * Returns whether it did.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
@@ -352,8 +353,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Removes the entry if there is one, with <code>revision</code> only if that is still the one of its
-         * last change. Returns whether it did.
+         * Removes the entry, and returns whether it did. With <code>revision</code>, it does so only if the
+         * entry was last changed at that revision.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -366,10 +367,10 @@ public final class DistributedEtcd {
          * <code>otherwise</code> if not, atomically.
          *
          * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
-         * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps each way, and no
-         * key twice among puts and deletes. Each result shows the state at its own step, however large it is.
-         * Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of more
-         * than 1.5 MiB.
+         * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps in each branch,
+         * and no key twice among puts and deletes. Each result shows the state at its own step, however large
+         * it is. Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of
+         * more than 1.5 MiB.
          *
          * @param options <code>timeout</code>
          */
@@ -400,9 +401,9 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Creates a lease and returns its id, for entries that are removed when it ends: <code>ttl</code>
-         * seconds after the last <code>renew</code>. <code>lease</code> chooses the id. Throws
-         * CommandRefusedException if that lease exists.
+         * Creates a lease and returns its id. The lease ends <code>ttl</code> seconds after the grant or the
+         * last <code>renew</code>, and its entries are then removed. <code>lease</code> chooses the id.
+         * Throws CommandRefusedException if that lease exists.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -555,8 +556,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Sets the entry and returns its revision. With <code>lease</code>, the id of one, the entry is
-         * removed when that ends. Throws CommandRefusedException if it has ended.
+         * Sets the entry and returns its revision. With the id of a <code>lease</code>, the entry is removed
+         * when that lease ends. Throws CommandRefusedException if it has already ended.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -582,7 +583,7 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Sets the entry if <code>revision</code> is still that of its last change (0: if there is none).
+         * Sets the entry if it was last changed at <code>revision</code> or, with 0, if there is no entry.
          * Returns whether it did.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
@@ -597,8 +598,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Removes the entry if there is one, with <code>revision</code> only if that is still the one of its
-         * last change. Returns whether it did.
+         * Removes the entry, and returns whether it did. With <code>revision</code>, it does so only if the
+         * entry was last changed at that revision.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -614,10 +615,10 @@ public final class DistributedEtcd {
          * <code>otherwise</code> if not, atomically.
          *
          * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
-         * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps each way, and no
-         * key twice among puts and deletes. Each result shows the state at its own step, however large it is.
-         * Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of more
-         * than 1.5 MiB.
+         * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps in each branch,
+         * and no key twice among puts and deletes. Each result shows the state at its own step, however large
+         * it is. Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of
+         * more than 1.5 MiB.
          *
          * @param options <code>timeout</code>
          */
@@ -663,9 +664,9 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Creates a lease and returns its id, for entries that are removed when it ends: <code>ttl</code>
-         * seconds after the last <code>renew</code>. <code>lease</code> chooses the id. Throws
-         * CommandRefusedException if that lease exists.
+         * Creates a lease and returns its id. The lease ends <code>ttl</code> seconds after the grant or the
+         * last <code>renew</code>, and its entries are then removed. <code>lease</code> chooses the id.
+         * Throws CommandRefusedException if that lease exists.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */

@@ -82,7 +82,8 @@ public final class DistributedQueue<V> {
      * served in the order of their calls.
      *
      * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-     * callers wait. A cancelled call leaves the queue as it was; withdrawing may take up to a second.
+     * callers wait. A cancelled call leaves the queue as it was, unless the session ends first;
+     * withdrawing may take up to a second.
      *
      * @param options <code>timeout</code>
      */
@@ -239,7 +240,8 @@ public final class DistributedQueue<V> {
          * served in the order of their calls.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-         * callers wait. A cancelled call leaves the queue as it was; withdrawing may take up to a second.
+         * callers wait. A cancelled call leaves the queue as it was, unless the session ends first;
+         * withdrawing may take up to a second.
          *
          * @param options <code>timeout</code>
          */
@@ -377,7 +379,8 @@ public final class DistributedQueue<V> {
          * served in the order of their calls.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-         * callers wait. A cancelled call leaves the queue as it was; withdrawing may take up to a second.
+         * callers wait. A cancelled call leaves the queue as it was, unless the session ends first;
+         * withdrawing may take up to a second.
          *
          * @param options <code>timeout</code>
          */

@@ -8,7 +8,7 @@ import java.util.List;
  *
  * @param deleted How many entries it has removed.
  *
- * @param entries With <code>PREVIOUS</code>.
+ * @param entries The removed entries, if the step has <code>PREVIOUS</code>.
  */
 public record EtcdDeleted(
     long deleted,

@@ -8,9 +8,9 @@ package quorate;
  *
  * @param createRevision The revision at which the key was created.
  *
- * @param version The number of changes since then, from 1 on.
+ * @param version The number of puts since the key was created, including the first.
  *
- * @param lease The id of the lease with which the entry ends; 0: none.
+ * @param lease The id of the lease that the entry is attached to; 0: none.
  */
 public record EtcdEntry(
     byte[] key,

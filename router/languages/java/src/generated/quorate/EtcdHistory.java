@@ -4,9 +4,9 @@ package quorate;
 /**
  * The range of revisions of a key space that can be read.
  *
- * @param oldest 0: all.
+ * @param oldest The oldest revision that can be read; 0 if nothing is compacted.
  *
- * @param latest The present one.
+ * @param latest The current revision.
  */
 public record EtcdHistory(
     long oldest,

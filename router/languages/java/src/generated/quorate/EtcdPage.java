@@ -6,12 +6,12 @@ import java.util.List;
 /**
  * Entries of a range, in the order of their keys or backwards.
  *
- * @param total The entries of the whole range, whatever its limit and filters are.
+ * @param total The number of entries in the whole range, regardless of limit and filters.
  *
- * @param isCounted false: there are more than <code>total</code>, which <code>UNCOUNTED</code>
+ * @param isCounted false if counting stopped at <code>total</code>, which <code>UNCOUNTED</code>
  * permits.
  *
- * @param after The key behind which to go on reading, if the limit has kept entries out; empty:
+ * @param after The key after which to continue if the limit has cut the result short; empty if
  * nothing follows.
  */
 public record EtcdPage(

@@ -6,7 +6,7 @@ import java.util.List;
 /**
  * The result of a transaction.
  *
- * @param revision The revision after it.
+ * @param revision The key space's revision after the transaction.
  *
  * @param held Whether all checks held.
  *

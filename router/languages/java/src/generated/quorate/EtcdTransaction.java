@@ -4,9 +4,9 @@ package quorate;
 import java.util.List;
 
 /**
- * Steps that run at one moment: those of <code>then</code> if all checks hold, and those of
- * <code>otherwise</code> if not. The checks of a transaction within another one are judged before the
- * first step of all runs.
+ * Steps that run atomically: those of <code>then</code> if all checks hold, and those of
+ * <code>otherwise</code> if not. All checks, including those of nested transactions, are evaluated
+ * before the first step runs.
  *
  * @param then <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
  * <code>EtcdTransaction</code>.

@@ -1179,9 +1179,10 @@ public class Primitives {
      * The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and
      * the same revisions.
      *
-     * <p>Nodes that serve etcd's API use the key space of a namespace that is called <code>etcd</code>,
-     * as by default here. Its revisions are etcd's: the first change has revision 2, and each call that
-     * changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
+     * <p>Nodes that serve etcd's API use each namespace's key space with the name <code>etcd</code>,
+     * which is also this handle's default name. Its revisions are etcd's: the first change has revision
+     * 2, and each call that changes something adds 1. Keys and values that are given as text are encoded
+     * as UTF-8.
      *
      * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
      * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
