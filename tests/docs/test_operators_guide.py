@@ -28,10 +28,6 @@ PAGES = [ROOT / "docs" / "run" / f"{name}.md" for name in ("cluster", "change", 
 
 LIMIT_S = 300
 """A page's commands end by then, though a client waits for ever for a cluster that has died."""
-FROM_NOTHING = re.compile(
-    r"<!-- (?:file: (?P<file>[\w.]+)|runnable in an empty directory) -->\n```\w+\n(?P<block>.*?)^```$",
-    re.MULTILINE | re.DOTALL,
-)
 
 
 class Shell:
@@ -108,23 +104,3 @@ def test_every_block_for_three_nodes_is_followed() -> None:
     marked = {page: text.count("<!-- runnable on three nodes -->\n") for page, text in texts.items()}
     followed = {page: sum(bool(step["block"]) for step in STEP.finditer(texts[page])) for page in PAGES}
     assert {page: count for page, count in marked.items() if count} == followed
-
-
-def test_a_secure_cluster_comes_from_nothing_by_one_page(tmp_path: Path) -> None:
-    """On a loopback address of its own, since the page names its ports."""
-    text = (ROOT / "docs/run/secure-cluster.md").read_text("utf-8").replace("127.0.0.1", "127.83.0.1")
-    place = tmp_path / "empty"
-    place.mkdir()
-    shell = Shell(tmp_path, "")
-    try:
-        shell.run(f"cd '{place}'")
-        for step in FROM_NOTHING.finditer(text):
-            if step["file"]:
-                (place / step["file"]).write_text(step["block"], encoding="utf-8")
-                continue
-            for command, shown in commands(step["block"]):
-                seen = shell.run(command.rstrip("\n"))
-                assert matches(shown, seen), f"{command}shows\n{shown}but printed\n{seen}"
-        assert (place / "backups").exists()
-    finally:
-        shell.end()

@@ -1,5 +1,5 @@
 """``python -m tests.helpers.in_systemd DIR``: boots a small Debian 12 with systemd-nspawn, installs the wheel
-and the unit as the deployment guide says, and tries the events of the guide's table.
+and the unit as docs/run/cluster.md says, and tries the events of the table in docs/run/deploy.md.
 
 Needs root, debootstrap, systemd-container, and a wheel for Python 3.11 in ``dist/``. DIR keeps the Debian for
 the next run. What a run changes there is in memory, and gone at its end. The computer has no network but its
@@ -151,8 +151,8 @@ def until(what: str, holds: Callable[[], bool], seconds: float = 60) -> None:
 
 def install(computer: Computer) -> None:
     """Runs the guide's commands, and expects that the node waits for another one."""
-    guide = (ROOT / "docs" / "run" / "deploy.md").read_text(encoding="utf-8")
-    commands = guide.partition("## systemd")[2].split("```sh\n")[1].partition("```")[0]
+    guide = (ROOT / "docs" / "run" / "cluster.md").read_text(encoding="utf-8")
+    commands = "".join(re.findall(r"<!-- on each host -->\n```sh\n(.*?)```", guide, re.DOTALL))
     computer.write("/etc/quorate.toml", SETTINGS.replace('["stuck"]', "[]") + 'n2 = "127.0.0.1:7501"\n')
     computer.write("/etc/quorate/n1.key", "")
     computer.run("sh", "-euc", f"cd /repository\n{commands}")

@@ -1,0 +1,120 @@
+"""The production setup of ``docs/run/cluster.md`` works: real nodes run on its settings, and its commands
+print what it shows.
+
+A directory and a loopback address stand in for each host, and the unit's command line stands in for systemd.
+``tests/helpers/in_systemd.py`` runs the commands for root.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import tomllib
+from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+import yaml
+
+from tests.docs.test_examples import commands, matches
+from tests.docs.test_operators_guide import Shell
+from tests.helpers.devprocess import ROOT, free_port
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+PAGE = (
+    (ROOT / "docs" / "run" / "cluster.md")
+    .read_text(encoding="utf-8")
+    .replace("10.0.0.", "127.83.0.")
+    .replace("https://", "http://")  # On loopback, the admin endpoint serves plain HTTP.
+)
+"""On loopback addresses of its own, since the page names its ports."""
+UNIT = (ROOT / "ops" / "deploy" / "systemd" / "quorate.service").read_text(encoding="utf-8")
+NODES = ("n1", "n2", "n3")
+STEP = re.compile(
+    r"<!-- (?P<node>n\d) (?P<event>stops|starts) -->"
+    r"|<!-- (?:file: (?P<file>[\w.]+)|(?P<root>on each host)|runnable in production) -->\n"
+    r"```\w+\n(?P<block>.*?)^```$",
+    re.MULTILINE | re.DOTALL,
+)
+
+
+class Hosts:
+    """The three hosts, as directories in ``place``. They share the directory of backups."""
+
+    def __init__(self, place: Path, shell: Shell) -> None:
+        self._place = place
+        self._shell = shell
+
+    def _on_host(self, name: str, text: str) -> str:
+        own = re.sub(r"(?=/etc/quorate|/var/l(?:ib|og)/quorate)", f"{self._place}/{name}", text)
+        return own.replace("/var/backups/quorate", f"{self._place}/backups")
+
+    def prepare(self, name: str) -> None:
+        """Gives a host its settings and its certificates, as the page tells the reader to."""
+        lines = (self._place / "quorate.toml").read_text(encoding="utf-8").splitlines(keepends=True)
+        own = [
+            re.sub(r"(?<=[nz.])1\b", name[1], line) if line.endswith("# own\n") else line for line in lines
+        ]
+        for folder in ("etc/quorate", "var/log/quorate"):
+            (self._place / name / folder).mkdir(parents=True)
+        (self._place / name / "etc/quorate.toml").write_text(self._on_host(name, "".join(own)), "utf-8")
+        for file in ("ca.crt", f"{name}.crt", f"{name}.key"):
+            shutil.copy(self._place / "certs" / file, self._place / name / "etc/quorate")
+
+    def start(self, name: str) -> None:
+        [command] = re.findall(r"^ExecStart=/opt/quorate/bin/(.+)$", UNIT, re.MULTILINE)
+        self._shell.run(f"{self._on_host(name, command)} > {name}.log 2>&1 & {name}=$!")
+
+    def stop(self, name: str) -> None:
+        assert self._shell.run(f"kill ${name}; wait ${name}; echo $?") == "0\n"
+
+
+def follow(place: Path, shell: Shell) -> None:
+    hosts = Hosts(place, shell)
+    for step in STEP.finditer(PAGE.replace(":7460", f":{free_port(1)}")):
+        if step["node"]:
+            (hosts.stop if step["event"] == "stops" else hosts.start)(step["node"])
+        elif step["file"]:
+            (place / step["file"]).write_text(step["block"], encoding="utf-8")
+        elif not step["root"]:
+            for command, shown in commands(step["block"]):
+                seen = shell.run(command.rstrip("\n"))
+                assert matches(shown, seen), f"{command}shows\n{shown}but printed\n{seen}"
+        elif "systemctl enable --now" in step["block"]:
+            for name in NODES:
+                hosts.prepare(name)
+                hosts.start(name)
+
+
+def test_the_page_leads_to_a_cluster_with_users_zones_backups_and_metrics(tmp_path: Path) -> None:
+    shell = Shell(tmp_path, "")
+    try:
+        follow(tmp_path, shell)
+        shell.run("until quorate status --replicas > /dev/null 2>&1; do sleep 1; done")
+        members = map(json.loads, shell.run("quorate member ls -w jsonl").splitlines())
+        assert [member["labels"]["zone"] for member in members] == ["z1", "z2", "z3"]
+        assert ", 3 groups, " in shell.run("quorate snapshot verify backups")
+        audited = shell.run("cat n?/var/log/quorate/audit.log").splitlines()
+        assert ("checkout", "refused") in {(one["user"], one["outcome"]) for one in map(json.loads, audited)}
+
+        prometheus = yaml.safe_load((tmp_path / "prometheus.yml").read_text(encoding="utf-8"))
+        [job], [rules] = prometheus["scrape_configs"], prometheus["rule_files"]
+        assert f'job="{job["job_name"]}"' in (ROOT / "ops/deploy/prometheus" / rules).read_text("utf-8")
+        assert all((tmp_path / "certs" / file).exists() for file in job["tls_config"].values())
+        targets = job["static_configs"][0]["targets"]
+        settings = [
+            tomllib.loads((tmp_path / name / "etc/quorate.toml").read_text("utf-8")) for name in NODES
+        ]
+        assert targets == [one["admin"] for one in settings]
+        for target in targets:
+            with build_opener(ProxyHandler({})).open(f"http://{target}/metrics", timeout=GUARD_S) as metrics:
+                assert b"\nquorate_ready " in metrics.read()
+    finally:
+        shell.end()
+
+
+def test_every_marked_block_is_followed() -> None:
+    assert len(STEP.findall(PAGE)) == PAGE.count("<!-- ") - PAGE.count("<!-- runnable on three nodes -->")
