@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
@@ -33,13 +32,6 @@ def has_interpreted_tests(file: Path) -> bool:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if IS_COMPILED:
-        # The wheel lacks the generators, which some tests import.
-        import_module("quorate.ops").__path__.append(str(_ROOT / "ops"))
-    _choose_files(config)
-
-
-def _choose_files(config: pytest.Config) -> None:
     """Chooses the files that a worker imports, and lets each worker begin with another one. The first import
     compiles a file, which takes most of the time before the first test, and the others find the bytecode."""
     worker: dict[str, Any] | None = getattr(config, "workerinput", None)

@@ -5,13 +5,15 @@ from __future__ import annotations
 import gc
 import signal
 from collections.abc import Iterator
+from importlib import import_module
+from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
-from tests.helpers.devprocess import Run, quorate
+from tests.helpers.devprocess import ROOT, Run, quorate
 from tests.helpers.ports import release_ports
 from tests.helpers.progress import silence_progress
 
@@ -31,6 +33,9 @@ for _number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
         # As under nohup, or in the background of a script. A handler is not inherited, so what tests start
         # gets the signal, while this process goes on without it.
         signal.signal(_number, lambda *_: None)
+
+if find_spec("quorate.ops.generators") is None:  # A wheel lacks them, and some tests import them.
+    import_module("quorate.ops").__path__.append(str(ROOT / "ops"))
 
 gc.set_threshold(20_000)  # With Python's own, collections take up to an eighth of the tests' time.
 
