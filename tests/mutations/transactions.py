@@ -8,7 +8,6 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instance
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.host.transactions import Transactions
@@ -56,12 +55,12 @@ def _not_undone(patch: Patch) -> None:
     run = Transactions.run
 
     def partly(self: Transactions, context: HostContext, catalog: Instance, op: int, body: bytes) -> Result:
-        undo = Execution.undo
-        Execution.undo = lambda self: None  # type: ignore[method-assign]  # only inside a transaction
+        rollback = HostContext.rollback
+        HostContext.rollback = lambda self: None  # type: ignore[method-assign]  # only inside a transaction
         try:
             return run(self, context, catalog, op, body)
         finally:
-            Execution.undo = undo  # type: ignore[method-assign]
+            HostContext.rollback = rollback  # type: ignore[method-assign]
 
     patch.setattr(Transactions, "run", partly)
 

@@ -11,8 +11,8 @@ from tests.simulation.noticing import first_violation
 
 NAMES = Setting(workloads=("names",), callers=3, groups=3)
 TOKENS = Setting(workloads=("tokens",), callers=3, groups=3)
-MANY = Setting(workloads=("names",), clients=6, callers=8, groups=6, faults=("bridge",), fault_ms=3000)
-"""Enough callers and groups that one reads a partition between two steps of its deletion."""
+CUT = Setting(workloads=("names",), clients=3, callers=2, groups=6, faults=("bridge",), fault_ms=6000)
+"""Cut links delay the deletion of single partitions, which a caller reads meanwhile in every third seed."""
 
 
 @pytest.mark.long("seeds", but_first=True)
@@ -39,7 +39,7 @@ def test_planted_names_that_are_free_before_all_partitions_are_deleted_are_notic
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     plant(monkeypatch, "name-free-too-early")
-    assert "which had been deleted" in noticed(MANY, first=3)
+    assert "which had been deleted" in noticed(CUT)
 
 
 @pytest.mark.long("planted-bugs")

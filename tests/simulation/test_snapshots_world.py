@@ -8,6 +8,7 @@ from test_engine_world import noticed
 from quorate.bench.verify.world.run import Setting, run_seed
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
+from tests.simulation.noticing import first_violation
 
 AWAY = Setting(workloads=("counter", "register"), groups=1, faults=("crash", "isolate", "split"))
 """Faults that keep nodes away for a while. Most seeds cut logs down to a few entries."""
@@ -34,7 +35,8 @@ def test_planted_cut_of_entries_whose_effects_are_not_written_is_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     plant(monkeypatch, "log-cut-beyond-what-is-written")
-    assert "which is not applied" in noticed(AWAY, first=500)
+    # In most seeds, the followers' unwritten state stalls the cluster before a restart shows the cut.
+    assert first_violation(lambda seed: run_seed(seed, AWAY), range(500, 540), saying="which is not applied")
 
 
 @pytest.mark.long("planted-bugs")

@@ -212,7 +212,8 @@ def test_a_move_ends_while_a_client_appends_rows_faster_than_they_are_copied(put
     append()
     stage.begin_move(A, B, [slot])
     while stage.state.shard_map.group(filling.slot) != B:
-        assert len(keys) < 400 + 40 * puts, "the move does not end"
+        # The laps are in proportion to the rows at the start, which waits up to 50 ms for room.
+        assert len(keys) < 400 + 100 * puts, "the move does not end"
         append()
     stage.finish_moves()
     for key in keys[::7]:
