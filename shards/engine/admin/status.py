@@ -43,7 +43,6 @@ class Status:
     """Describes a node."""
 
     __slots__ = (
-        "_port_callers",
         "_callers",
         "_cluster",
         "_connected",
@@ -53,6 +52,7 @@ class Status:
         "_is_ready",
         "_levels",
         "_node",
+        "_port_callers",
         "_snapshots",
         "_wall_s",
     )
