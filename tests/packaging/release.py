@@ -16,6 +16,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import quote
 from zipfile import ZipFile
 
 from quorate.ops.generators import version
@@ -101,7 +102,8 @@ def check_installation(source: str | Path, core: str) -> dict[Path, bytes]:
 def check_light_installations(wheel: Path, complete: dict[Path, bytes]) -> None:
     """Checks that the light client's wheel and git URL work, and have the same sources as ``complete``."""
     found = []
-    for url in (wheel.as_uri(), f"git+{ROOT.as_uri()}#subdirectory={CLIENT}"):
+    # After a name and "@", the pip of Python 3.11 takes only a git URL with a host.
+    for url in (wheel.as_uri(), f"git+file://localhost{quote(str(ROOT))}#subdirectory={CLIENT}"):
         with installed(url) as plain, installed(f"quorate-client[{','.join(EXTRAS)}] @ {url}") as with_extras:
             check_light_client(plain, with_extras, Path(sys.executable).parent)
             found.append(files_of(plain))
