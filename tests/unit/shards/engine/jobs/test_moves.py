@@ -195,9 +195,13 @@ def test_no_call_waits_long_while_its_slot_moves_under_load() -> None:
 
 
 @pytest.mark.parametrize(
-    "puts", [2, pytest.param(40, marks=pytest.mark.long("scenarios"))], ids=["paced", "at-full-speed"]
+    ("puts", "rows_max"),
+    [(2, 480), pytest.param(40, 4400, marks=pytest.mark.long("scenarios"))],
+    ids=["paced", "at-full-speed"],
 )
-def test_a_move_ends_while_a_client_appends_rows_faster_than_they_are_copied(puts: int) -> None:
+def test_a_move_ends_while_a_client_appends_rows_faster_than_they_are_copied(
+    puts: int, rows_max: int
+) -> None:
     stage = Stage()
     (slot,) = stage.slots_of(A, 1)
     filling = Filling(stage, slot)
@@ -213,7 +217,7 @@ def test_a_move_ends_while_a_client_appends_rows_faster_than_they_are_copied(put
     stage.begin_move(A, B, [slot])
     while stage.state.shard_map.group(filling.slot) != B:
         # The laps are in proportion to the rows at the start, which waits up to 50 ms for room.
-        assert len(keys) < 400 + 100 * puts, "the move does not end"
+        assert len(keys) < rows_max, "the move does not end"
         append()
     stage.finish_moves()
     for key in keys[::7]:
