@@ -144,6 +144,12 @@ def test_a_cluster_that_does_not_start_says_why(tmp_path: Path) -> None:
         QUORATE.start(tmp_path, 1, 2)
 
 
+def test_leaders_count_as_spread_if_no_node_has_every_group(tmp_path: Path, capsys, monkeypatch) -> None:
+    monkeypatch.setattr("quorate.bench.load.runs.quorate_subject.SETTLE_SECONDS", GUARD_S)
+    QUORATE.start(tmp_path, 5, 5).stop()
+    assert "not spread" not in capsys.readouterr().err
+
+
 async def test_recovery_without_matching_processes_is_refused(node: Node) -> None:
     wrong = LoaderArguments(
         target=node.url, shape=Shape(workload="recovery", callers=1), seconds=0.1, warm_up=0.0, pids=(1, 2)

@@ -31,7 +31,6 @@ from quorate.bench.load.runs.workloads import HOLDING, HOLDING_MODULE
 from quorate.bench.load.targets.connections import connect_node
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import parse_url
-from quorate.router.client.client import connect
 
 READY_SECONDS: Final = 120.0
 """For a cluster to serve."""
@@ -156,13 +155,17 @@ async def _leaders_settle(url: str) -> bool:
     that starts late gets its groups only over several seconds, which would disturb the first measurement."""
     with trio.move_on_after(SETTLE_SECONDS):
         while True:
-            async with connect(url) as client:  # Only a new connection is sure to get the current leaders.
-                shard_map = await client.shard_map()
+            leaders: set[tuple[int, int]] = set()
+            # A node knows only its own groups' leaders, and only a new connection is sure to get them.
+            for address in parse_url(url).addresses:
+                async with connect_node(url, address) as client:
+                    shard_map = await client.shard_map()
+                leaders.update(shard_map.leaders.items())
             owners = set(shard_map.owners)
             preferred = {
                 group: info.replicas[0][1] for group, info in shard_map.groups.items() if group in owners
             }
-            if preferred.items() <= shard_map.leaders.items():
+            if preferred.items() <= leaders:
                 return True
             await trio.sleep(0.25)
     return False
