@@ -272,6 +272,27 @@ def test_the_manuals_steps_replace_a_lost_volume(shop: Shop) -> None:
     assert volume() != before
 
 
+def test_the_manuals_steps_recover_from_a_lost_quorum(namespace: Namespace) -> None:
+    allow(2)
+    shop = ChartShop(namespace)
+    shop.change(replicas=5)
+    shop.quorate("counter", "add", "turns", 7)
+    shop.quorate("cluster", "replicas", 5)  # So the two survivors have every group.
+    shop.heal()
+
+    namespace.kubectl("scale", "statefulset", "shop", "--replicas=0")
+    until(lambda: not shop.pods(), namespace.report)
+    namespace.kubectl("apply", "-f-", given=namespace.own(manual("name: recovery")))
+    namespace.wait("pod/recovery", "--for=condition=Ready")
+    namespace.follow(manual("cp recovery:"))
+    # Without a terminal, the command cannot ask.
+    namespace.follow(manual("quorate recover").replace("quorate recover", "quorate recover --yes"))
+    namespace.kubectl("delete", "pvc", *(f"data-{pod}" for pod in shop.names()[1:]))
+    namespace.kubectl("scale", "statefulset", "shop", "--replicas=5")
+    shop.heal()
+    assert shop.counter() == 7
+
+
 def install_as_the_manual_says(namespace: Namespace) -> Shop:
     """Follows the section "Install". Only the image and the requested resources differ from its values."""
     shutil.rmtree(namespace.certificates)  # The manual's commands create the CA and the Secret.
