@@ -106,19 +106,24 @@ def test_forked_processes_have_sessions_of_their_own(node: Cluster) -> None:
 
 
 FORKS_UNSEEN = """
-import ctypes
-fork = ctypes.PyDLL(None).fork
+import ctypes, types
+fork, master = ctypes.PyDLL(None).fork, os.getpid()
+sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 0, masterpid=lambda: master)
 workers, gate = client.counter("workers"), client.lock("gate")
 assert workers.increment() == 1
-grant = gate.acquire()
+reader, writer = os.pipe()
 for _ in range(3):
-    child = fork()
-    if not child:
+    if not fork():
         signal.alarm(GUARD_S)
+        os.read(reader, 1)
         workers.increment()
         assert gate.try_acquire() is None, "the lock is the parent's"
         sys.exit(0)
-    assert os.waitpid(child, 0)[1] == 0
+del sys.modules["uwsgi"]
+grant = gate.acquire()
+for _ in range(3):
+    os.write(writer, b".")
+    assert os.wait()[1] == 0
 assert workers.get() == 4
 assert grant.release()
 """
@@ -126,7 +131,8 @@ assert grant.release()
 
 @pytest.mark.long("scenarios")
 def test_processes_that_python_did_not_fork_have_sessions_of_their_own(node: Cluster) -> None:
-    """uWSGI forks its workers like that."""
+    """uWSGI forks its workers like that. Such a fork is safe only while the client's thread is paused, so the
+    parent takes its lock afterwards."""
     finish(start(node, FORKS_UNSEEN))
 
 
