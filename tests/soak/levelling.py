@@ -41,6 +41,11 @@ class Measurements:
     def add(self, what: str, unit: str, at_s: float, value: float) -> None:
         self._series[what, unit].append((at_s, value))
 
+    def latest_s(self, what: str, unit: str) -> float:
+        """The time of a series' last sample; 0 if it has none."""
+        samples = self._series.get((what, unit))
+        return samples[-1][0] if samples else 0.0
+
     def add_processes(self, what: str, at_s: float, pids: Iterable[int]) -> None:
         with suppress(FileNotFoundError, ProcessLookupError, IndexError):  # One of them has just ended.
             used = [(_resident_mib(pid), [*_open_files(pid)]) for pid in pids]

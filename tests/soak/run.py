@@ -27,6 +27,8 @@ CALM_SHARE: Final = 1 / 240
 PROGRESS: Final = 3
 """Operations that each kind of client must complete after each event. Some may have begun before its end."""
 SAMPLE_S: Final = 5.0
+BACKUP_GAP_S: Final = JUDGED_FROM_S / 6
+"""Each quarter needs a backup, whose rows are judged. The random order of events does not ensure that."""
 BACKUP_TRIES: Final = 3
 """The last backup is compared only if nothing has expired while it was saved."""
 PROBLEMS_MAX: Final = 10
@@ -128,6 +130,8 @@ class Soak:
                 self.findings.say(f"{event} in {self._now() - began:.0f} s{words and ': '}{words}")
                 self._await_progress(f"after {event}")
                 assert len(self.findings.problems) < PROBLEMS_MAX, "too many problems"
+                if self._now() - self._measured.latest_s("backups", "rows") > BACKUP_GAP_S:
+                    operator.save_backup()
 
     def _successes(self) -> dict[str, int]:
         return {kind: count for one in self._clients for kind, count in one.successes().items()}
