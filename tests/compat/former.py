@@ -28,6 +28,7 @@ LEVELS: Final = {
     "d64f9b6c": 7,
     "2cee5d30": 12,
     "16af584d": 13,
+    "09598317": 14,
 }
 """Their commits, each with the highest level that it knows."""
 RELEASES: Final = tuple(LEVELS)
