@@ -61,7 +61,7 @@ _ELSEWHERE: Final = {
     "quorate.primitives.handles.handle": ("LINEARIZABLE", "SEQUENTIAL", "Causal", "ReadLevel", "Stale"),
     "quorate.primitives.handles.holding": ("Holder",),
     "quorate.primitives.wire.position": ("Position",),
-    "quorate.primitives.handles.steps": ("NotApplied", "Step", "step"),
+    "quorate.primitives.handles.steps": ("ConditionFailed", "NotApplied", "Step", "step"),
     "quorate.primitives.wire.unreadable": ("Unreadable",),
     "quorate.primitives.handles.watch": ("Event",),
     "quorate.primitives.handles.watching": ("Watch",),

@@ -31,6 +31,7 @@ from quorate.primitives.handles.handle import Causal as Causal
 from quorate.primitives.handles.handle import ReadLevel as ReadLevel
 from quorate.primitives.handles.handle import Stale as Stale
 from quorate.primitives.handles.holding import Holder as Holder
+from quorate.primitives.handles.steps import ConditionFailed as ConditionFailed
 from quorate.primitives.handles.steps import NotApplied as NotApplied
 from quorate.primitives.handles.steps import Step as Step
 from quorate.primitives.handles.steps import step as step

@@ -248,6 +248,8 @@ ERRORS: Final = {
     "Unauthenticated": "PermissionDenied",
 }
 """Kinds of errors for which Python has built-in exceptions, or none."""
+PYTHON_ERRORS: Final = ("ConditionFailed",)
+"""These have the kind of their base class, since existing programs compare with that."""
 ERROR_DOCS: Final = {
     "InvalidArgument": "An argument, value or setting is wrong, as the text says. The call took no effect.",
     "NotFound": "The element, entry or node that the call needs does not exist. The call took no effect.",

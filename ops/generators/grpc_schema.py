@@ -140,6 +140,7 @@ class Reader:
             name: kind.__bases__[0].__name__.removeprefix("QuorateError")
             for name, kind in sorted(self._classes.items())
             if isinstance(kind, type) and QuorateError in kind.__mro__[1:] and ".primitives." in home(kind)
+            if name not in rules.PYTHON_ERRORS
         }
         docs = {name: comment(class_of(self._classes[name]).doc) for name in errors}
         return Schema(self._services, self._messages, errors | rules.ERRORS, docs | rules.ERROR_DOCS)

@@ -14,7 +14,7 @@ from quorate.primitives.handles.gathering import Gathering, Request
 from quorate.primitives.handles.handle import ClientPort, awaited
 from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.reference import Reference
-from quorate.primitives.handles.steps import NotApplied, Step, to_step
+from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, to_step
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.types.etcd.machine import EtcdMachine
 from quorate.primitives.wire.records import Answer
@@ -196,11 +196,11 @@ class RunningStep:
         return ValueError(f"{self._step} cannot be a step of a transaction: {reason}")
 
     def unmet(self) -> NotApplied:
-        return self.not_applied("did not meet its condition")
+        return ConditionFailed(self._stopped("did not meet its condition"), self._index)
 
-    def not_applied(self, what: str) -> NotApplied:
-        """The error for a transaction that this step has stopped."""
-        return NotApplied(f"step {self._index + 1}, {self._step}, {what}; no step took effect", self._index)
+    def _stopped(self, how: str) -> str:
+        """The message for a transaction that this step has stopped."""
+        return f"step {self._index + 1}, {self._step}, {how}; no step took effect"
 
     def _join(self, op: int, kind: int, args: list[Any], body: bytes, key: bytes | None) -> Pause:
         if self.branches is not None:
@@ -272,7 +272,7 @@ class RunningStep:
             text = answer.result.decode(errors="replace") or f"refused with code {answer.code}"
             self.go_on(None, ERRORS.get(answer.code, QuorateError)(text))
         if self.error is not None and self.error is not failure:
-            failure = self.not_applied(f"failed: {self.error}")
+            failure = NotApplied(self._stopped(f"failed: {self.error}"), self._index)
             failure.__cause__ = self.error
         return failure
 

@@ -15,11 +15,17 @@ T_co = TypeVar("T_co", covariant=True)
 
 class NotApplied(QuorateError):
     """No step of a transaction took effect, because one of them failed: ``index`` says which, from 0. If the
-    step did not just miss its condition, its own error is the ``__cause__``."""
+    step only missed its condition, the error is a :class:`ConditionFailed`. Otherwise the step's own error is
+    the ``__cause__``."""
 
     def __init__(self, text: str, index: int = 0) -> None:
         super().__init__(text)
         self.index: Final = index
+
+
+class ConditionFailed(NotApplied):
+    """No step of a transaction took effect, because the condition of one did not hold, as when ``check`` or
+    ``compare_and_set`` finds that an entry has changed. Read again, and decide anew."""
 
 
 class Step(Generic[T_co]):
@@ -52,9 +58,9 @@ def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
     Type checkers know the results of up to six steps. The tuple ``(method, *arguments)`` is a step without
     types.
 
-    These steps fail if their condition does not hold, and ``NotApplied`` then has no ``__cause__``:
+    These steps fail if their condition does not hold, and ``transact`` then raises ``ConditionFailed``:
 
-    - ``compare_and_set``, ``put_if_absent`` and ``replace``;
+    - ``compare_and_set``, ``put_if_absent``, ``replace``, and ``check`` of a map or a value;
     - ``remove`` or ``pop`` of a missing entry, and ``add`` of an element that a set has;
     - ``poll``, ``try_take`` and ``try_acquire`` that get nothing;
     - ``check``, ``complete``, ``extend`` and ``release`` of what is lost;
@@ -102,4 +108,4 @@ def _remedy(given: object) -> str:
     return "do not call the method; if you did, that call has taken effect by itself"
 
 
-publish(NotApplied, Step)
+publish(ConditionFailed, NotApplied, Step)

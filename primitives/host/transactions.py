@@ -96,12 +96,17 @@ class Transactions:
             rows += self._tables.renew()
             if has_limits and (size > REQUEST_BYTES_MAX or rows > ROWS_MAX):
                 code, result = _TOO_MUCH
-            if code != Code.OK and (code != Code.CONDITION or part.kind != PartKind.QUERY):
+            if code != Code.OK and (code != Code.CONDITION or self._is_condition(part)):
                 context.rollback()
                 context.begin(catalog, context.session, context.sequence)
                 return Code.CONDITION, FAILURE.pack(at, code) + result
             outcomes.append(encode_outcome(part, code, result))
         return Code.OK, b"".join(outcomes)
+
+    def _is_condition(self, part: Part) -> bool:
+        """Whether the call's answer CONDITION fails the transaction. A read that finds nothing does not."""
+        machine = self._instances.machine(part.type) if part.kind == PartKind.QUERY else None
+        return machine is None or machine.OPERATIONS.queries[part.op].is_condition
 
     def _call(
         self, context: HostContext, slot: int, part: Part, earlier: list[Part], later: list[Part]

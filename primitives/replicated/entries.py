@@ -198,9 +198,9 @@ def event_id_of(row: bytes) -> bytes:
     return row[:_CREATED_AT]
 
 
-def has_revision(row: bytes, revision: int) -> bool:
-    """Returns whether the entry's value has ``revision``."""
-    return row[:8] == U64.pack(revision)
+def has_revision(row: bytes | None, revision: int) -> bool:
+    """Returns whether the entry's value has ``revision``. A missing entry has the revision 0."""
+    return revision == 0 if row is None else row[:8] == U64.pack(revision)
 
 
 def write(

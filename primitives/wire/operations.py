@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, TooLarge
-from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_FENCING
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHECKS, LEVEL_OF_FENCING
 from quorate.primitives.wire.codec import check_namespace, decode_key
 from quorate.primitives.wire.limits import (
     ENCODED_KEY_BYTES_MAX,
@@ -286,7 +286,8 @@ class Operation:
     on behalf of what its session holds already, so a quota of waiting calls permits it. ``compares``: the
     flag with which a body of :data:`Body.COMPARED` has a value. ``level``: the lowest feature level at which
     the command may be logged, because nodes of older releases would apply it differently. ``later``: optional
-    trailing arguments, which need ``later_level``.
+    trailing arguments, which need ``later_level``. ``is_condition``: a query whose answer CONDITION fails a
+    transaction, as a command's does.
 
     ``doc`` says what it does and what its body holds, and ``answer`` what it answers. Both are Markdown for
     ``docs/reference/operations.generated.md``.
@@ -308,6 +309,7 @@ class Operation:
         "deferred",
         "doc",
         "each",
+        "is_condition",
         "key_at",
         "key_step",
         "later_level",
@@ -335,6 +337,7 @@ class Operation:
         replaces: int = 0,
         deferred: bool = False,
         by_holder: bool = False,
+        is_condition: bool = False,
         level: int = LEVEL_MIN,
         later: tuple[Argument, ...] = (),
         later_level: int = LEVEL_MIN,
@@ -361,6 +364,7 @@ class Operation:
         self.replaces: Final = replaces
         self.deferred: Final = deferred
         self.by_holder: Final = by_holder
+        self.is_condition: Final = is_condition
         self.level: Final = level
         self.later_level: Final = later_level
         self.compares: Final = compares
@@ -595,3 +599,16 @@ CHECK: Final = Operation(
     answer="CONDITION: this session does not hold that grant",
 )
 SIZE: Final = Operation("SIZE", answer="u64")
+
+
+def revision_check(*key: Argument) -> Operation:
+    """Describes the query that checks the revision of an entry."""
+    return Operation(
+        "HAS_REVISION",
+        *key,
+        Number("revision"),
+        is_condition=True,
+        level=LEVEL_OF_CHECKS,
+        doc="Revision 0 means that there is no entry",
+        answer="CONDITION: the revision is another. That fails a transaction",
+    )

@@ -531,6 +531,14 @@ class Map(KeyedHandle[V]):
         """Returns whether ``key`` has an entry."""
         return self._call(timeout, "contains", key, read=read)
 
+    def check(self, key: Key, *, revision: int, timeout: float | None = None) -> bool:
+        """Returns whether the entry's value has ``revision``, where 0 means that there is no entry.
+
+        As a step of a transaction it fails otherwise, so the other steps depend on an entry that was only
+        read. It changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+        """
+        return self._call(timeout, "check", key, revision=revision)
+
     def put(
         self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
         keep_lifetime: bool = False, timeout: float | None = None
@@ -951,6 +959,14 @@ class Value(Handle, Generic[V]):
     def entry(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Entry[V] | None:
         """Returns the value with its revisions and expiry, or None if it is unset."""
         return self._call(timeout, "entry", read=read)
+
+    def check(self, *, revision: int, timeout: float | None = None) -> bool:
+        """Returns whether the value has ``revision``, where 0 means that it is unset.
+
+        As a step of a transaction it fails otherwise, so the other steps depend on a value that was only
+        read. It changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+        """
+        return self._call(timeout, "check", revision=revision)
 
     def set(self, value: V, *, ttl: float | None = None, timeout: float | None = None) -> int:
         """Sets the value and returns its new revision."""

@@ -54,6 +54,7 @@ from quorate.primitives.wire.operations import (
     Operation,
     Operations,
     Space,
+    revision_check,
 )
 from quorate.primitives.wire.pages import decode_series, encode_page, encode_series
 from quorate.primitives.wire.records import U64
@@ -106,6 +107,7 @@ class QueryOp:
     HOLDER: Final = 6
     WAITING: Final = 7
     TTL: Final = 8
+    HAS_REVISION: Final = 9
 
 
 PUT_MANY_FOR_MAX: Final = PUT_MANY_MAX // 2
@@ -115,6 +117,7 @@ MISSING: Final = b"\x00"
 _LOCK_TIMER: Final = b"\x02"
 """The first byte in the payloads of the locks' timers. Those of entries have others."""
 _LOCKS: Final = Locks(entries.TABLES, _LOCK_TIMER)
+_HAS_REVISION: Final = revision_check(WANTED_KEY)
 _BAD_OP: Final = bad_op("map")
 _OVERFLOW: Final[Result] = (Code.OVERFLOW, b"the entry would leave the range of 64 bits")
 
@@ -398,6 +401,7 @@ _COMMAND_KEYS: Final[dict[int, slice]] = {
 }
 _QUERY_KEYS: Final[dict[int, slice]] = {
     **dict.fromkeys((QueryOp.GET, QueryOp.CONTAINS, QueryOp.HOLDER, QueryOp.WAITING, QueryOp.TTL), _FIRST),
+    QueryOp.HAS_REVISION: _FIRST,
     QueryOp.GET_MANY: slice(None),
 }
 """Where the keys are among the arguments. Other operations concern the whole partition."""
@@ -557,6 +561,7 @@ class MapMachine(Machine):
                 answer="like `expires` of the entry, but with the time that is left in ms, u64. CONDITION:"
                 " none",
             ),
+            QueryOp.HAS_REVISION: _HAS_REVISION,
             transfer.ROWS_OP: transfer.ROWS,
         },
         partitioned=True,
@@ -608,6 +613,10 @@ class MapMachine(Machine):
             if op == QueryOp.TTL:
                 return Code.OK, U64.pack(entries.left(view, row))
             return OK if op == QueryOp.CONTAINS else (Code.OK, encode_entry(view, row))
+        if op == QueryOp.HAS_REVISION:
+            if not _HAS_REVISION.permits(args, body):
+                return BAD_ARGS
+            return OK if entries.has_revision(find(view, place(meta, args[0])), args[1]) else CONDITION
         if op == QueryOp.SIZE:
             return BAD_ARGS if args else (Code.OK, U64.pack(entries.size(view, meta)))
         if op == QueryOp.PAGE:

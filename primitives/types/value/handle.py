@@ -106,6 +106,15 @@ class Value(PinnedHandle[V]):
         answer = await self._port.query(self._ref, QueryOp.GET, [], read=read or self._read)
         return None if answer is None or answer.code != Code.OK else _entry(self._codec, answer.result)
 
+    async def check(self, *, revision: int) -> bool:
+        """Returns whether the value has ``revision``, where 0 means that it is unset.
+
+        As a step of a transaction it fails otherwise, so the other steps depend on a value that was only
+        read. It changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+        """
+        answer = await self._port.query(self._ref, QueryOp.HAS_REVISION, [check_revision(revision)])
+        return revision == 0 if answer is None else answer.code == Code.OK
+
     async def set(self, value: V, *, ttl: float | None = None) -> int:
         """Sets the value and returns its new revision."""
         return (await self._set(value, ttl, 0)).revision

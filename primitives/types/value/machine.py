@@ -22,6 +22,7 @@ from quorate.primitives.wire.operations import (
     Operation,
     Operations,
     Space,
+    revision_check,
 )
 from quorate.primitives.wire.pages import encode_page
 
@@ -48,16 +49,16 @@ class QueryOp:
 
     GET: Final = 1
     PAGE: Final = 2
+    HAS_REVISION: Final = 3
 
 
+_HAS_REVISION: Final = revision_check()
 _BAD_OP: Final = bad_op("value")
 
 
 def _refused(row: bytes | None, flags: int, expected: int) -> bool:
     """Returns whether the flags set a condition that the row does not meet."""
-    if not flags & Flag.IF_REVISION:
-        return False
-    return expected != 0 if row is None else not entries.has_revision(row, expected)
+    return flags & Flag.IF_REVISION != 0 and not entries.has_revision(row, expected)
 
 
 def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
@@ -164,6 +165,7 @@ class ValueMachine(Machine):
                 *PAGE_BY_KEY.arguments,
                 answer="a page with the entry under the empty key, or with no row",
             ),
+            QueryOp.HAS_REVISION: _HAS_REVISION,
             transfer.ROWS_OP: transfer.ROWS,
         },
         once=(),
@@ -183,14 +185,18 @@ class ValueMachine(Machine):
         return command(ctx, args, body) if len(args) in arity else BAD_ARGS
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers GET or PAGE."""
+        """Answers one of :class:`QueryOp`."""
         if op == transfer.ROWS_OP:
             return transfer.rows(view, args, body)
+        row = view.view(ENTRIES).get(meta_of(view)[:8])
+        if op == QueryOp.HAS_REVISION:
+            if not _HAS_REVISION.permits(args, body):
+                return BAD_ARGS
+            return OK if entries.has_revision(row, args[0]) else CONDITION
         if op != QueryOp.GET and op != QueryOp.PAGE:
             return _BAD_OP
         if body or len(args) != (3 if op == QueryOp.PAGE else 0):
             return BAD_ARGS
-        row = view.view(ENTRIES).get(meta_of(view)[:8])
         if op == QueryOp.PAGE:
             found = [] if row is None else [(b"", encode_entry(view, row))]
             return Code.OK, encode_page(found, 1, PAGE_BYTES_MAX)

@@ -280,6 +280,24 @@ func (h Map[K, V]) Contains(ctx context.Context, key K, options ...Option) (bool
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
+var methodMap_Check = method{path: "/quorate.v1.MapService/Check"}
+
+// Check is [Map.Check] as a step.
+func (h MapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
+	s := newStep(&h.handle, &methodMap_Check, nil, getBool)
+	putKey(&s.writer, 2, key)
+	putInt(&s.writer, 3, revision)
+	return s
+}
+
+// Check returns whether the entry's value has revision, where 0 means that there is no entry.
+//
+// As a step of a transaction it fails otherwise, so the other steps depend on an entry that was only read. It
+// changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+func (h Map[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
+	return h.Step().Check(key, revision).run(ctx)
+}
+
 var methodMap_Put = method{path: "/quorate.v1.MapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
 
 // Put is [Map.Put] as a step.
@@ -1221,6 +1239,23 @@ func (h ValueSteps[V]) Entry(options ...Option) OptionalStep[Entry[V]] {
 // Options: [WithRead].
 func (h Value[V]) Entry(ctx context.Context, options ...Option) (Entry[V], bool, error) {
 	return h.Step().Entry(options...).find(ctx)
+}
+
+var methodValue_Check = method{path: "/quorate.v1.ValueService/Check"}
+
+// Check is [Value.Check] as a step.
+func (h ValueSteps[V]) Check(revision int64) *Step[bool] {
+	s := newStep(&h.handle, &methodValue_Check, nil, getBool)
+	putInt(&s.writer, 2, revision)
+	return s
+}
+
+// Check returns whether the value has revision, where 0 means that it is unset.
+//
+// As a step of a transaction it fails otherwise, so the other steps depend on a value that was only read. It
+// changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+func (h Value[V]) Check(ctx context.Context, revision int64) (bool, error) {
+	return h.Step().Check(revision).run(ctx)
 }
 
 var methodValue_Set = method{path: "/quorate.v1.ValueService/Set", options: []parameter{{"WithTTL", 3, "seconds"}}}
@@ -4643,6 +4678,24 @@ func (h SortedMapSteps[K, V]) Contains(key K, options ...Option) *Step[bool] {
 // Options: [WithRead].
 func (h SortedMap[K, V]) Contains(ctx context.Context, key K, options ...Option) (bool, error) {
 	return h.Step().Contains(key, options...).run(ctx)
+}
+
+var methodSortedMap_Check = method{path: "/quorate.v1.SortedMapService/Check"}
+
+// Check is [SortedMap.Check] as a step.
+func (h SortedMapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
+	s := newStep(&h.handle, &methodSortedMap_Check, nil, getBool)
+	putKey(&s.writer, 2, key)
+	putInt(&s.writer, 3, revision)
+	return s
+}
+
+// Check returns whether the entry's value has revision, where 0 means that there is no entry.
+//
+// As a step of a transaction it fails otherwise, so the other steps depend on an entry that was only read. It
+// changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+func (h SortedMap[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
+	return h.Step().Check(key, revision).run(ctx)
 }
 
 var methodSortedMap_Put = method{path: "/quorate.v1.SortedMapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}

@@ -108,6 +108,19 @@ public final class DistributedMap<K, V> {
     }
 
     /**
+     * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
+     *
+     * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
+     * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
+     * level 15.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean check(K key, long revision, Option... options) {
+        return step().check(key, revision, options).call();
+    }
+
+    /**
      * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
      * this client's session; see <code>DistributedMap</code>.
      *
@@ -468,6 +481,19 @@ public final class DistributedMap<K, V> {
         }
 
         /**
+         * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
+         *
+         * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
+         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
+         * level 15.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> check(K key, long revision, Option... options) {
+            return step().check(key, revision, options).start();
+        }
+
+        /**
          * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
          * this client's session; see <code>DistributedMap</code>.
          *
@@ -752,6 +778,22 @@ public final class DistributedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
+         *
+         * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
+         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
+         * level 15.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> check(K key, long revision, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Check", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, Codec.INT, revision, "revision")
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

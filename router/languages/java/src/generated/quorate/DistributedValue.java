@@ -56,6 +56,19 @@ public final class DistributedValue<V> {
     }
 
     /**
+     * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
+     *
+     * <p>As a step of a transaction it fails otherwise, so the other steps depend on a value that was
+     * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
+     * level 15.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean check(long revision, Option... options) {
+        return step().check(revision, options).call();
+    }
+
+    /**
      * Sets the value and returns its new revision.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
@@ -205,6 +218,19 @@ public final class DistributedValue<V> {
         }
 
         /**
+         * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
+         *
+         * <p>As a step of a transaction it fails otherwise, so the other steps depend on a value that was
+         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
+         * level 15.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> check(long revision, Option... options) {
+            return step().check(revision, options).start();
+        }
+
+        /**
          * Sets the value and returns its new revision.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
@@ -326,6 +352,21 @@ public final class DistributedValue<V> {
                 .option(2, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
+        }
+
+        /**
+         * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
+         *
+         * <p>As a step of a transaction it fails otherwise, so the other steps depend on a value that was
+         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
+         * level 15.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> check(long revision, Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Check", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, revision, "revision")
+                .step(in -> in.one(1, Codec.BOOL));
         }
 
         /**
