@@ -8,6 +8,9 @@ reservation, and clients of all releases then send it again. Waiting here saves 
   have waited follow, and then the PREPAREs.
 - A PREPARE does not overtake a request that waits for the same data. Otherwise ``size`` of a busy map would
   wait for ever. That rule rests while a reservation is overdue, so that the delay does not spread.
+- A command need not wait until FINISH is applied: it may follow it in the same log entry.
+- A PREPARE whose condition is outdated will reserve nothing, so it counts among the other requests. Otherwise
+  each would keep the line waiting for a round of the log. That is a guess, so its limits still apply.
 - A PREPARE that has waited for long must be sent again when its turn comes. Its client may have frozen, and
   each such PREPARE would block the others for another deadline.
 """
@@ -21,7 +24,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.across.reservations import Owners, Scope, whole
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.wire.attempt_records import NodeOp, split_attempts
+from quorate.primitives.replicated.machine import ALL_KEYS
+from quorate.primitives.wire.attempt_records import FINISH, NodeOp, split_attempts
 from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
@@ -32,6 +36,7 @@ from quorate.primitives.wire.records import (
     Type,
     encode_answer,
 )
+from quorate.shards.replica.group.expected_values import ExpectedValues, must_compare
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.outbox import Outbox
 
@@ -96,7 +101,7 @@ def unparks_timers(applier: Applier, record: Record) -> bool:
 class _Line:
     """What a leader knows of one slot besides its applied state."""
 
-    __slots__ = ("expected", "proposed", "sessions", "waiting", "wanted")
+    __slots__ = ("expected", "finishing", "proposed", "sessions", "waiting", "wanted")
 
     def __init__(self) -> None:
         self.waiting: list[Request] = []
@@ -108,6 +113,8 @@ class _Line:
         """The PREPAREs that are not applied yet, by session and sequence."""
         self.expected: Final = Owners()
         """The data that these will reserve."""
+        self.finishing: set[bytes] = set()
+        """The attempts whose FINISH is queued or logged, so that later commands will not meet them."""
 
     def lets_pass(self, applier: Applier, request: Request) -> bool:
         """Returns True if the request may go on now. Otherwise puts it at the end of the line."""
@@ -120,6 +127,23 @@ class _Line:
                     self.expected.add(request.scope, _ANYONE)
                 return True
             self.wanted.add(request.scope, _ANYONE)
+        self.keep(request)
+        return False
+
+    def pass_if_outdated(self, applier: Applier, request: Request, values: ExpectedValues) -> bool:
+        """Returns True if a PREPARE may go on now, because it will most likely fail. Otherwise puts it at the
+        end of the line."""
+        asked, scope = request.asked, request.scope
+        if (
+            isinstance(asked, Command)
+            and request.session not in self.sessions
+            and not self.expected.find(scope)
+            and not applier.across.reservations.owner(request.slot, scope)
+            and self._may_propose(applier, request)
+            and values.is_outdated(asked)
+        ):
+            self.proposed[request.session, request.sequence] = []
+            return True
         self.keep(request)
         return False
 
@@ -140,7 +164,7 @@ class _Line:
         across, slot, scope, asked = applier.across, request.slot, request.scope, request.asked
         if slot not in applier.slots.epochs:
             return False  # It has moved, and the request will be refused.
-        if across.reservations.owner(slot, scope):
+        if across.reservations.owner(slot, scope) and not self._follows_finish(applier, request):
             return True
         if isinstance(asked, Query):
             return False
@@ -150,15 +174,35 @@ class _Line:
             return False
         if (slot in across.wanted or self.wanted.find(scope)) and not across.overdue(slot):
             return True
-        return (request.session, request.sequence) in self.proposed or self._has_enough(applier, request)
+        return not self._may_propose(applier, request)
 
-    def _has_enough(self, applier: Applier, request: Request) -> bool:
+    def _follows_finish(self, applier: Applier, request: Request) -> bool:
+        """Whether all reservations in a command's way end earlier in the log, and no timer waits for them."""
+        asked, slot, reservations = request.asked, request.slot, applier.across.reservations
+        if not self.finishing or not isinstance(asked, (Command, CommandBatch)):
+            return False
+        if self.expected.find(request.scope):
+            return False
+        for address, key in request.scope:
+            attempt = reservations.owner(slot, [(address, key)])
+            found = reservations.get(slot, attempt)
+            if found is None:
+                continue
+            may_meet_others = key == ALL_KEYS and (address, key) not in found.scope
+            if attempt not in self.finishing or found.may_have_parked or may_meet_others:
+                return False
+        return not must_compare(asked)  # That needs the value which FINISH writes.
+
+    def _may_propose(self, applier: Applier, request: Request) -> bool:
+        """Whether a PREPARE is not yet on its way, and its session may have another reservation."""
+        if (request.session, request.sequence) in self.proposed:
+            return False
         reserved = applier.across.reservations.slots.get(request.slot)
         held = {} if reserved is None else reserved.held
         if len(held) + len(self.proposed) < RESERVATIONS_A_SESSION_MAX:
-            return False
+            return True
         owners = [*held, *[session for session, _ in self.proposed]]
-        return len([one for one in owners if one.startswith(request.session)]) >= RESERVATIONS_A_SESSION_MAX
+        return len([one for one in owners if one.startswith(request.session)]) < RESERVATIONS_A_SESSION_MAX
 
 
 class Conflicts:
@@ -236,6 +280,15 @@ class Conflicts:
             for slot in list(self.lines):
                 self._changed(slot)
 
+    def note_finish(self, applier: Applier, finish: Query) -> None:
+        """Notes that a client's FINISH is queued for the log."""
+        slot, reservations = finish.slot, applier.across.reservations
+        line = self.lines.get(slot)
+        if line is not None and FINISH.permits(finish.args, b""):
+            line.finishing.add(finish.args[0])
+            line.finishing = {one for one in line.finishing if reservations.get(slot, one) is not None}
+            self._changed(slot)
+
     def _changed(self, slot: int) -> None:
         line = self.lines.get(slot)
         if line is not None and line.waiting:
@@ -247,14 +300,17 @@ class Conflicts:
         """Removes and returns the requests that may go on, in their order. Call it without PREPAREs first,
         and then with them."""
         released: list[Request] = []
+        values = ExpectedValues(applier)
         for slot in self.due:
             line = self.lines.get(slot)
             if line is None:
                 continue
             for request in line.restart():
                 if request.is_prepare and not with_prepares:
-                    line.keep(request)
-                elif line.lets_pass(applier, request):
+                    passes = line.pass_if_outdated(applier, request, values)
+                else:
+                    passes = line.lets_pass(applier, request)
+                if passes:
                     self._bytes -= _REQUEST_BYTES + len(request.data)
                     if request.is_prepare and outbox.counts.round_us - request.since_us > STALE_US:
                         line.unexpect(request.session, request.sequence)

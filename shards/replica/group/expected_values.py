@@ -9,6 +9,8 @@ order of keys.
 The stored bytes are those applied here, including all that previous leaders logged. If they change before the
 command is applied, the command finds another value. That is wrong only if a concurrent write stores an equal
 value with yet another order of keys.
+
+The leader also guesses here whether a transaction that has waited will fail; see ``conflicts.py``.
 """
 
 from __future__ import annotations
@@ -35,7 +37,14 @@ from quorate.primitives.wire.records import (
     Type,
     decode_record,
 )
-from quorate.primitives.wire.transaction_records import Part, PartKind, as_command, encode_parts, is_beside
+from quorate.primitives.wire.transaction_records import (
+    Part,
+    PartKind,
+    as_command,
+    encode_parts,
+    is_beside,
+    is_changed_by,
+)
 from quorate.shards.replica.group.admission import ENTRY_AT
 
 COMPARED_BYTES_A_ROUND: Final = 128 << 10
@@ -96,6 +105,28 @@ def _expects(part: Part) -> bool:
     return is_command and part.type << 8 | part.op in _EXPECTING and may_have_order(part.body)
 
 
+def _revision_check(part: Part) -> tuple[int, list[Any]] | None:
+    """If a step needs its entry to have a certain revision, or to be absent, returns the operation and the
+    arguments of the query that checks this."""
+    op, args, is_query = part.op, part.args, part.kind == PartKind.QUERY
+    if part.type in (MapMachine.TYPE, SortedMapMachine.TYPE):
+        check, key = mapops.QueryOp.HAS_REVISION, args[:1]
+        has_flags = op in (mapops.Op.PUT, mapops.Op.PUT_FOR, mapops.Op.REMOVE)
+        conditions = mapops.Flag.IF_REVISION | mapops.Flag.IF_ABSENT
+    elif part.type == ValueMachine.TYPE:
+        check, key = valueops.QueryOp.HAS_REVISION, []
+        has_flags = op in (valueops.Op.SET, valueops.Op.UNSET)
+        conditions = valueops.Flag.IF_REVISION
+    else:
+        return None
+    if is_query:
+        return (check, args) if op == check else None
+    # All these commands end with their flags and a revision, which is 0 for IF_ABSENT.
+    if has_flags and len(args) > 1 and type(args[-2]) is int and args[-2] & conditions:
+        return check, [*key, args[-1]]
+    return None
+
+
 class ExpectedValues:
     """Prepares one round's compare-and-set and similar commands before the leader logs them.
 
@@ -130,6 +161,31 @@ class ExpectedValues:
         # The order of keys does not change lengths, so the rest of the record stays the same.
         data = data[: len(data) - sum(map(len, bodies))] + b"".join(stored)
         return data, decode_record(data)
+
+    def is_outdated(self, asked: Command) -> bool:
+        """Whether a step of a transaction expects another revision or value than the applied one. Commands
+        that are not applied yet may still make it succeed."""
+        parts = _parts_of(asked)
+        for at, part in enumerate(parts):
+            if not is_changed_by(part, parts[:at]) and self._would_fail(as_command(asked, part), part):
+                return True
+        return False
+
+    def _would_fail(self, step: Command, part: Part) -> bool:
+        check = _revision_check(part)
+        if check is not None:
+            return self._ask(step, check[0], check[1])[0] == Code.CONDITION
+        how = None if part.kind == PartKind.QUERY else _EXPECTING.get(part.type << 8 | part.op)
+        if how is None or not 0 < how.length_at < len(part.args):
+            return False
+        length = part.args[how.length_at]
+        if type(length) is not int or not 0 < length <= self._left:
+            return False
+        stored, expected = self._read(step, how.get, part.args[: how.keys]), part.body[:length]
+        self._left -= max(length, len(stored))
+        if not stored or stored == expected:
+            return False
+        return len(stored) != length or not may_have_order(expected) or not equals(stored, expected)
 
     def _transaction(self, asked: Command) -> bytes:
         """Returns the body to log for the transaction ``asked``. If a step, such as compare-and-set, expects
@@ -173,18 +229,21 @@ class ExpectedValues:
         """Reads a value from the partition that the command ``asked`` addresses, by running the query with
         the operation number ``get`` and the arguments ``args``. Returns the encoded value; empty if there is
         none."""
-        answer = self._applier.query(
+        answer = self._ask(asked, get, args)
+        return answer[ENTRY_AT:] if answer[0] == Code.OK else b""
+
+    def _ask(self, asked: Command | CommandBatch, op: int, args: list[Any]) -> bytes:
+        return self._applier.query(
             Query(
                 asked.slot,
                 asked.epoch,
                 asked.primitive,
                 asked.partition,
                 asked.type,
-                get,
+                op,
                 Read.LINEARIZABLE,
                 0,
                 args,
                 b"",
             )
         )
-        return answer[ENTRY_AT:] if answer[0] == Code.OK else b""
