@@ -41,6 +41,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/machine_conversions.py": "it wraps users' methods",
     "quorate/primitives/types/machine/machine_branches.py": "it runs only in an upgrade",
     "quorate/primitives/types/machine/machine_features.py": "a node runs it once",
+    "quorate/primitives/handles/copies.py": "users pass it values of any type",
     "quorate/primitives/handles/steps.py": "the command line derives from its class",
     "quorate/primitives/handles/typed_codec.py": "it inspects users' classes, and msgspec does the work",
     "quorate/primitives/handles/plain_codec.py": "an interpreted class derives from its class",

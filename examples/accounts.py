@@ -53,7 +53,7 @@ async def book(client: quorate.Client, kind: type, user: str, amount: int) -> st
         async with accounts.lock(user) as grant:
             account = (await accounts.get(user, kind())).plus(amount)
             await client.transact(step(grant.check), step(accounts.put, user, account))
-    except quorate.NotApplied:
+    except quorate.ConditionFailed:
         return "not booked: try again"
     except (quorate.SessionLost, quorate.OutcomeUnknown):
         return "interrupted: check the balance"

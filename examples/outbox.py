@@ -57,9 +57,7 @@ class Shop:
                     step(self.books.append, ["sold", id]),
                 )
                 return "is taken"
-            except quorate.NotApplied as error:
-                if error.__cause__ is not None:
-                    raise
+            except quorate.ConditionFailed as error:
                 if error.index == 0:
                     return "is known"
                 # Another order has changed the stock since it was read.

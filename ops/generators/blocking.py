@@ -32,7 +32,7 @@ from quorate.ops.generators.model import (
 )
 from quorate.ops.generators.source_text import WIDTH, import_line, method, overload, source
 from quorate.primitives.registry import TYPES
-from quorate.router.blocking import remote
+from quorate.router.blocking import remote, transacting
 from quorate.router.client.client import Client
 
 HEAD: Final = '''\
@@ -46,6 +46,13 @@ _HIDDEN: Final = {"ClientBase", "Openers", "Remote", "Transacting", "TypedOpener
 ITERATORS: Final = ("AsyncIterator", "AsyncGenerator", "AsyncIterable")
 BLOCKS: Final = ("AbstractAsyncContextManager", "AsyncContextManager")
 CALLS: Final = ("Awaitable", "Coroutine")
+_BY_HAND: Final = {
+    name: module.__name__
+    for module in (transacting, remote)
+    for name, kind in vars(module).items()
+    if isinstance(kind, type)
+}
+"""The module of each class that is not generated."""
 _HANDLES: Final = frozenset(found.handle for found in TYPES)
 
 
@@ -67,8 +74,8 @@ def is_async(kind: object) -> bool:
 
 
 def is_by_hand(kind: type) -> bool:
-    """Whether ``remote.py`` has the blocking twin of a class."""
-    return isinstance(vars(remote).get(kind.__name__), type)
+    """Whether the blocking twin of a class is written by hand."""
+    return kind.__name__ in _BY_HAND
 
 
 class Writer:
@@ -79,12 +86,12 @@ class Writer:
         """The text of each class by its name, bases first."""
         self._waiting: Final[list[type]] = [Client]
         self._imports: Final[set[tuple[str, str]]] = {("quorate.primitives.public", "publish")}
-        self._by_hand: Final[set[str]] = set()
+        self._by_hand: Final = {"Transaction"}
 
     def text(self) -> str:
         while self._waiting:
             self._write(self._waiting.pop(0))
-        self._imports.update((remote.__name__, name) for name in self._by_hand)
+        self._imports.update((_BY_HAND[name], name) for name in self._by_hand)
         by_module: dict[str, list[str]] = {}
         for module, name in self._imports:
             by_module.setdefault(module, []).append(name)

@@ -35,7 +35,7 @@ Answers = list[tuple[list[RunningStep], Answer]]
 """The steps of each slot, with its answer. After a failure, only the slot that has failed."""
 
 
-class Transaction(Taking):
+class TransactCall(Taking):
     """One call of ``transact``."""
 
     __slots__ = ("_is_across", "_port", "_steps")

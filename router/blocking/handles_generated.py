@@ -31,16 +31,8 @@ from quorate.primitives.types.work_queue.handle_failures import USUAL_PAUSE
 from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.position import Position
-from quorate.router.blocking.remote import (
-    Acquirer,
-    ClientBase,
-    Entering,
-    Held,
-    Items,
-    Remote,
-    Transacting,
-    Watch,
-)
+from quorate.router.blocking.remote import Acquirer, ClientBase, Entering, Held, Items, Remote, Watch
+from quorate.router.blocking.transacting import Transacting, Transaction
 from quorate.router.client.catalog import Listing
 from quorate.router.client.namespaces import Namespace
 from quorate.router.shardmap import ShardMap
@@ -50,8 +42,8 @@ __all__ = [
     "Grant", "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock",
     "KeyedHandle", "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map",
     "Membership", "Multimap", "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Registration",
-    "Round", "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree",
-    "Value", "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
+    "Round", "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term", "Together",
+    "Transaction", "Tree", "Value", "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
 ]
 
 

@@ -1,7 +1,8 @@
-"""The method ``transact`` of clients, and of co-located primitives."""
+"""The methods ``transact`` and ``atomically`` of clients, and of co-located primitives."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
@@ -9,7 +10,8 @@ from quorate.primitives.handles.handle import ClientPort
 from quorate.primitives.handles.steps import Step
 
 if TYPE_CHECKING:
-    from quorate.primitives.handles.transaction import Transaction
+    from quorate.primitives.handles.atomically import Transaction
+    from quorate.primitives.handles.transaction import TransactCall
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -25,6 +27,27 @@ class Transacting:
     def _sender(self) -> ClientPort:
         """The port that executes the calls."""
         raise NotImplementedError
+
+    async def atomically(self, function: Callable[[Transaction], Awaitable[A]]) -> A:
+        """Runs ``function`` with a :class:`Transaction`, and returns its result. The writes take effect
+        together, and only if nothing that it has read has changed. Otherwise it runs again, after a random
+        pause that grows to half a second. So the function may run several times, and plain calls inside it
+        are not part of the transaction.
+
+        The function's exception is raised here, and nothing is written. A run may read some entries before
+        another transaction, and some after it. Such a run is repeated, even if it raises or only reads.
+
+        Raises ``NotApplied`` if a ``tx.step`` fails although the reads hold. Its ``index`` counts the calls
+        of ``tx.step`` from 0, and is -1 if the cluster has refused something else. After a cancellation,
+        ``SessionLost`` or ``OutcomeUnknown``, the writes may have taken effect, so the function does not run
+        again.
+
+        The function may use 64 keys and steps in all, in any primitives of one namespace. The rest is as for
+        :meth:`transact` across groups. Needs feature level 15.
+        """
+        from quorate.primitives.handles.atomically import Calls, run_atomically  # It loads maps and values.
+
+        return await run_atomically(Calls(self._sender(), self.transact), function)
 
     @overload
     async def transact(self, a: Step[A], /, *, across_groups: bool = False) -> tuple[A]: ...
@@ -102,7 +125,7 @@ class Transacting:
 
 
 @cache
-def _transaction() -> type[Transaction]:
-    from quorate.primitives.handles.transaction import Transaction  # It loads the descriptions of all types.
+def _transaction() -> type[TransactCall]:
+    from quorate.primitives.handles.transaction import TransactCall  # It loads the descriptions of all types.
 
-    return Transaction
+    return TransactCall

@@ -50,7 +50,7 @@ class CrowdedSlots:
 
     def pause_ms(self, now_ms: int, shares: list[Share]) -> int:
         """Returns the longest pause for an attempt with these shares."""
-        if not self._waits:
+        if not self._waits or not shares:
             return 0
         return min(max([self._waited_ms(now_ms, share.slot) for share in shares]), CROWDED_MS)
 

@@ -13,8 +13,8 @@ import trio
 import trio.testing
 
 import quorate.blocking
+from quorate.primitives.handles.copies import as_it_is_now
 from quorate.router.blocking import order
-from quorate.router.blocking.copies import as_it_is_now
 from tests.helpers.chance import SEED
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S

@@ -74,6 +74,19 @@ async def transactions(client: quorate.Client, users: quorate.Map[User], plain: 
     assert_type(count, Any)
     await client.transact((users.pop, "ann", ANN), (plain.increment, "n"))
 
+    async def birthday(tx: quorate.Transaction) -> int:
+        oldest = client.value("oldest", type=User)
+        assert_type(await tx.get(users, "ann"), User | None)
+        assert_type(await tx.get(oldest, default=ANN), User)
+        assert_type(await tx.get(plain, "n"), Any)
+        tx.put(users, "ann", ANN, ttl=5)
+        tx.put(oldest, ANN)
+        tx.remove(oldest)
+        tx.step(plain.increment, "n")
+        return (await tx.get_many(users, ["ann"]))["ann"].age
+
+    assert_type(await client.atomically(birthday), int)
+
 
 async def untyped(
     m: quorate.Map,

@@ -1,4 +1,4 @@
-"""Copies the arguments that the client's thread encodes only after the program has gone on."""
+"""Copies the arguments that the client encodes only after the program has gone on."""
 
 from __future__ import annotations
 

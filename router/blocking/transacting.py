@@ -1,0 +1,258 @@
+"""The methods ``transact`` and ``atomically`` of the blocking client."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import wraps
+from inspect import iscoroutine
+from typing import TYPE_CHECKING, Any, Final, Never, ParamSpec, TypeVar, overload
+
+from quorate.primitives.handles import atomically, holding
+from quorate.primitives.handles.steps import Step, to_step
+from quorate.primitives.handles.values import V
+from quorate.primitives.wire.codec import Key
+from quorate.router.blocking.calls import Call, check_timeout
+from quorate.router.blocking.order import ALONE, READ, Turn, turn_across_groups, turn_of
+from quorate.router.blocking.remote import Remote, run_here
+from quorate.router.blocking.waits import steady_seconds
+
+if TYPE_CHECKING:
+    from quorate.router.blocking.handles_generated import Map, Value
+
+P = ParamSpec("P")
+A = TypeVar("A")
+B = TypeVar("B")
+C = TypeVar("C")
+D = TypeVar("D")
+E = TypeVar("E")
+F = TypeVar("F")
+
+
+class Transacting(Remote):
+    """Changes several primitives at once."""
+
+    def atomically(self, function: Callable[[Transaction], A], *, timeout: float | None = None) -> A:
+        """Runs ``function`` with a :class:`Transaction` in the calling thread, and returns its result. The
+        writes take effect together, and only if nothing that it has read has changed. Otherwise it runs
+        again. So the function may run several times, and plain calls inside it are not part of the
+        transaction.
+
+        ``timeout`` covers all runs, but does not interrupt the function's own code. With 0, the function runs
+        once. The rest is as for the async client."""
+        if self._is_submitting:
+            raise TypeError("atomically runs its function in the calling thread: call it directly")
+
+        async def run(inner: atomically.Transaction) -> A:
+            result = function(Transaction(self, inner))
+            if iscoroutine(result):
+                result.close()
+                raise TypeError(
+                    f"nothing would await {function!r}: give a plain function, or use the async client"
+                )
+            return result
+
+        return run_here(atomically.run_atomically(_Calls(self, timeout), wraps(function)(run)))
+
+    @overload
+    def transact(
+        self, a: Step[A], /, *, across_groups: bool = False, timeout: float | None = None
+    ) -> tuple[A]: ...
+    @overload
+    def transact(
+        self, a: Step[A], b: Step[B], /, *, across_groups: bool = False, timeout: float | None = None
+    ) -> tuple[A, B]: ...
+    @overload
+    def transact(
+        self,
+        a: Step[A],
+        b: Step[B],
+        c: Step[C],
+        /,
+        *,
+        across_groups: bool = False,
+        timeout: float | None = None,
+    ) -> tuple[A, B, C]: ...
+    @overload
+    def transact(
+        self,
+        a: Step[A],
+        b: Step[B],
+        c: Step[C],
+        d: Step[D],
+        /,
+        *,
+        across_groups: bool = False,
+        timeout: float | None = None,
+    ) -> tuple[A, B, C, D]: ...
+    @overload
+    def transact(
+        self,
+        a: Step[A],
+        b: Step[B],
+        c: Step[C],
+        d: Step[D],
+        e: Step[E],
+        /,
+        *,
+        across_groups: bool = False,
+        timeout: float | None = None,
+    ) -> tuple[A, B, C, D, E]: ...
+    @overload
+    def transact(
+        self,
+        a: Step[A],
+        b: Step[B],
+        c: Step[C],
+        d: Step[D],
+        e: Step[E],
+        f: Step[F],
+        /,
+        *,
+        across_groups: bool = False,
+        timeout: float | None = None,
+    ) -> tuple[A, B, C, D, E, F]: ...
+    @overload
+    def transact(
+        self, *steps: Step[Any] | tuple[Any, ...], across_groups: bool = False, timeout: float | None = None
+    ) -> tuple[Any, ...]: ...
+    def transact(
+        self, *steps: Step[Any] | tuple[Any, ...], across_groups: bool = False, timeout: float | None = None
+    ) -> tuple[Any, ...]:
+        """Makes up to 64 calls at one moment, all of them or none, and returns the result of each. A step is
+        ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. With
+        ``across_groups``, the primitives need not be co-located. The rest is as for the async client."""
+        inner = [self._inner_step(to_step(one)) for one in steps]
+        if across_groups:
+            turn = turn_across_groups(one.method for one in inner)
+        else:
+            turn = turn_of(inner[0].method, ALONE) if inner else None
+        options = {"across_groups": across_groups}
+        call = Call(self._find().transact, inner, options, made=self._results, timeout=timeout, turn=turn)
+        results: tuple[Any, ...] = self._run(call)
+        return results
+
+    def _inner_step(self, step: Step[Any]) -> Step[Any]:
+        if not isinstance(step.owner, Remote):
+            raise TypeError(f"a step has a method of this blocking client's handles or grants, not {step!r}")
+        if "timeout" in step.options:
+            raise TypeError(f"{step!r} has no timeout of its own: give it to transact()")
+        owner = step.owner._find()
+        arguments = tuple([self._inner_argument(one) for one in step.arguments])
+        options = {name: self._inner_argument(one) for name, one in step.options.items()}
+        return Step(owner, getattr(owner, step.method.__name__), arguments, options)
+
+    def _inner_argument(self, given: Any) -> Any:
+        """The client's thread must not run what a lazy iterable does, and knows only its own tasks."""
+        has_tasks = isinstance(given, list | tuple | set) and any(isinstance(one, Remote) for one in given)
+        if isinstance(given, Iterator):
+            return self._inners(self._copied(given))
+        return self._inners(given) if has_tasks else given
+
+    def _results(self, results: tuple[Any, ...]) -> tuple[Any, ...]:
+        return tuple([self._adopt(result) if _is_held(result) else result for result in results])
+
+
+def _is_held(result: Any) -> bool:
+    """Whether it is a grant or a task, or a list of them."""
+    return isinstance(result[0] if isinstance(result, list) and result else result, holding.Held)
+
+
+class _Calls(atomically.Calls):
+    """Passes the calls of one ``atomically`` to the client's thread, and waits for them."""
+
+    def __init__(self, client: Transacting, timeout: float | None) -> None:
+        inner = client._find()
+        super().__init__(inner._sender(), inner.transact)
+        self._thread: Final = client._thread
+        self._timeout: Final = check_timeout(timeout)
+        self._began: Final = steady_seconds()
+
+    async def _wait(self, turn: Turn | None, method: Callable[..., Awaitable[A]], *arguments: Any) -> A:
+        spent = steady_seconds() - self._began if self._timeout else 0.0
+        if self._timeout and spent >= self._timeout:
+            raise self._too_late()
+        call = Call(method, arguments, what=Transacting.atomically, timeout=self._timeout, turn=turn)
+        result: A = self._thread.wait(call, spent)
+        return result
+
+    def _too_late(self) -> TimeoutError:
+        return TimeoutError(f"atomically() has not committed within {self._timeout} s; it took no effect")
+
+    async def read(self, handle: Any, keys: list[bytes]) -> list[bytes | None]:
+        return await self._wait(Turn(handle, READ), super().read, handle, keys)
+
+    def transact(self, steps: list[Step[Any]]) -> Awaitable[object]:
+        return self._wait(turn_across_groups(one.method for one in steps), super().transact, steps)
+
+    def pause(self, longest_s: float) -> Awaitable[None]:
+        if self._timeout == 0:
+            raise self._too_late()
+        return self._wait(None, super().pause, longest_s)
+
+
+class Transaction:
+    """The argument of the function that :meth:`Client.atomically` runs. It is like the async client's,
+    without ``await``. Only that function's thread may use it."""
+
+    def __init__(self, client: Transacting, inner: atomically.Transaction) -> None:
+        self._client: Final = client
+        self._inner: Final = inner
+
+    @overload
+    def get(self, handle: Map[Never], key: Key, default: Any = None) -> Any: ...
+    @overload
+    def get(self, handle: Map[V], key: Key, default: None = None) -> V | None: ...
+    @overload
+    def get(self, handle: Map[V], key: Key, default: D) -> V | D: ...
+    @overload
+    def get(self, handle: Value[Never], *, default: Any = None) -> Any: ...
+    @overload
+    def get(self, handle: Value[V], *, default: None = None) -> V | None: ...
+    @overload
+    def get(self, handle: Value[V], *, default: D) -> V | D: ...
+    def get(self, handle: Any, key: Key = atomically.NO_KEY, default: Any = None) -> Any:
+        """Returns the entry's value, or ``default``. The commit requires that the entry is unchanged."""
+        return run_here(self._inner.get(_async(handle), key, default))
+
+    def get_many(self, handle: Map[V], keys: Iterable[Key]) -> dict[Key, V]:
+        """Like :meth:`get` for several keys, which it reads concurrently. Returns those that have entries."""
+        return run_here(self._inner.get_many(_async(handle), keys))
+
+    @overload
+    def put(
+        self,
+        handle: Map[V],
+        key: Key,
+        value: V,
+        /,
+        *,
+        ttl: float | None = None,
+        session: bool = False,
+        keep_lifetime: bool = False,
+    ) -> None: ...
+    @overload
+    def put(self, handle: Value[V], value: V, /, *, ttl: float | None = None) -> None: ...
+    def put(self, handle: Any, /, *key_and_value: Any, **options: Any) -> None:
+        """Sets the entry at the commit, to the value as it is now."""
+        self._inner.put(_async(handle), *key_and_value, **options)
+
+    @overload
+    def remove(self, handle: Map[Any], key: Key) -> None: ...
+    @overload
+    def remove(self, handle: Value[Any]) -> None: ...
+    def remove(self, handle: Any, key: Key = atomically.NO_KEY) -> None:
+        """Removes the entry at the commit, if there is one."""
+        self._inner.remove(_async(handle), key)
+
+    @overload
+    def step(self, method: Step[Any], /) -> None: ...
+    @overload
+    def step(self, method: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+    def step(self, method: Any, /, *args: Any, **kwargs: Any) -> None:
+        """Adds any other step to the commit, such as ``grant.check``, ``task.complete`` or ``submit``."""
+        self._inner.step(self._client._inner_step(atomically.step_of(method, args, kwargs)))
+
+
+def _async(handle: Any) -> Any:
+    """The async handle of a blocking one. The async transaction refuses anything else."""
+    return handle._find() if isinstance(handle, Remote) else handle

@@ -1,0 +1,354 @@
+"""``client.atomically``, under trio, asyncio and threads."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import partial
+from itertools import product
+
+import anyio
+import pytest
+import trio
+
+import quorate
+from quorate.primitives.handles import atomically
+from quorate.primitives.handles.holding import Held
+from tests.helpers.steady import steady_cluster
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+
+@dataclass
+class Account:
+    cents: int
+
+
+class TooPoor(Exception):
+    pass
+
+
+@pytest.fixture(scope="module")
+def node():
+    with steady_cluster(1, groups=4) as running:
+        yield running
+
+
+@pytest.fixture(params=["across groups", "one slot"])
+async def shop(node, request):
+    with trio.fail_after(GUARD_S):
+        async with quorate.connect(node.url, namespace=request.node.name) as client:
+            yield client.together("shop") if request.param == "one slot" else client
+
+
+@pytest.fixture
+def threaded(node, request):
+    with node.blocking_client(namespace=request.node.name) as client:
+        yield client
+
+
+@pytest.mark.parametrize("backend", ["trio", "asyncio"])
+def test_concurrent_transfers_never_overdraw_an_account(node, backend):
+    async def main():
+        async with quorate.connect(node.url, namespace=backend) as client:
+            accounts, receipts = client.map("accounts"), client.queue("receipts")
+            await accounts.put("alice", 20)
+
+            async def transfer(tx):
+                if (balance := await tx.get(accounts, "alice")) >= 3:
+                    tx.put(accounts, "alice", balance - 3)
+                    tx.step(accounts.increment, "bob", 3)
+                    tx.step(receipts.offer, balance)
+
+            async with anyio.create_task_group() as group:
+                for _ in range(12):
+                    group.start_soon(client.atomically, transfer)
+            return await accounts.get_many(["alice", "bob"]), await receipts.size()
+
+    assert anyio.run(main, backend=backend) == ({"alice": 2, "bob": 18}, 6)
+
+
+async def test_orders_that_share_a_setting_run_once_and_leave_it_alone(shop):
+    setting, orders, runs = shop.value("price"), shop.map("orders"), []
+    await setting.set(5, ttl=3600)
+    before = await setting.entry()
+
+    async def order(number, tx):
+        runs.append(number)
+        tx.put(orders, number, await tx.get(setting))
+
+    async with setting.watch() as events:
+        async with trio.open_nursery() as nursery:
+            for number in range(100):
+                nursery.start_soon(shop.atomically, partial(order, number))
+        assert await setting.entry() == before
+        await setting.set("last")
+        assert (await anext(events)).value == "last"
+    assert sorted(runs) == list(range(100))
+    assert await orders.get_many(range(100)) == dict.fromkeys(range(100), 5)
+
+
+@pytest.mark.parametrize("kind", ["map", "sorted_map", "value"])
+async def test_any_change_of_a_read_repeats_the_function_however_it_ends(shop, kind):
+    handle, other = shop.open(kind, "read"), shop.map("other")
+    key = () if kind == "value" else ("k",)
+    put, remove = (handle.put, handle.remove) if key else (handle.set, handle.unset)
+
+    def fail(tx):
+        raise TooPoor
+
+    endings = [
+        lambda tx: None,
+        fail,
+        lambda tx: tx.put(handle, *key, "outdated"),
+        lambda tx: tx.remove(handle, *key),
+        lambda tx: tx.put(other, "k", "outdated"),
+        *[lambda tx, missing=missing: tx.step(other.remove, missing) for missing in range(4)],
+    ]
+
+    async def function(seen, new, ending, tx):
+        seen.append(await tx.get(handle, *key))
+        assert await tx.get(other, "k") is None
+        if len(seen) == 1:
+            await (remove(*key) if new is None else put(*key, new))
+            assert await tx.get(handle, *key) == seen[0]
+            ending(tx)
+        return seen
+
+    for ending in endings:
+        for old, new in [(None, 1), (1, 1), (1, 2), (2, None)]:
+            assert await shop.atomically(partial(function, [], new, ending)) == [old, new]
+
+
+async def test_an_exception_writes_nothing(shop):
+    entries = shop.map("entries")
+
+    async def function(tx):
+        await tx.get_many(entries, [1, 2])
+        tx.put(entries, 1, 1)
+        raise TooPoor
+
+    with pytest.raises(TooPoor):
+        await shop.atomically(function)
+    assert await entries.size() == 0
+
+
+async def test_a_failed_step_is_raised_with_its_place_and_cause(shop):
+    entries, full = shop.map("entries"), shop.queue("full", capacity=1)
+    await full.offer(1)
+
+    async def function(failing, tx):
+        tx.put(entries, 1, await tx.get(entries, 2))
+        tx.step(entries.increment, 3)
+        tx.step(failing)
+
+    with pytest.raises(quorate.ConditionFailed, match=r"^remove\(\)") as unmet:
+        await shop.atomically(partial(function, quorate.step(entries.remove, 4)))
+    with pytest.raises(quorate.NotApplied) as refused:
+        await shop.atomically(partial(function, quorate.step(full.offer, 2)))
+    assert (type(refused.value), type(refused.value.__cause__)) == (quorate.NotApplied, quorate.QueueFull)
+    assert (unmet.value.index, refused.value.index, await entries.size()) == (1, 1, 0)
+
+
+async def test_a_task_and_a_lock_outlast_a_repeated_run(shop):
+    entries, jobs = shop.map("entries"), shop.work_queue("jobs")
+    await jobs.submit("job")
+
+    async def function(tx):
+        if await tx.get(entries, "k") is None:
+            await entries.put("k", 1)
+        tx.step(grant.check)
+        tx.step(task.complete)
+
+    async with shop.lock("lock") as grant, await jobs.take() as task:
+        await shop.atomically(function)
+        assert (await jobs.stats()).completed == 1
+        with pytest.raises(quorate.ConditionFailed, match="complete"):
+            await shop.atomically(function)
+
+
+async def test_an_unknown_outcome_is_never_repeated(shop):
+    entries = shop.map("entries")
+
+    async def lose_the_answer(*steps, **options):
+        await shop.transact(*steps, **options)
+        raise quorate.OutcomeUnknown
+
+    async def function(tx):
+        tx.put(entries, "k", await tx.get(entries, "k", 0) + 1)
+
+    with pytest.raises(quorate.OutcomeUnknown):
+        await atomically.run_atomically(atomically.Calls(entries._port, lose_the_answer), function)
+    assert await entries.get("k") == 1
+
+
+async def test_handles_of_one_primitive_share_reads_and_writes(shop):
+    typed, plain, name = shop.map("é", type=Account), shop.map("e\u0301"), StrEnum("Name", "ann").ann
+
+    async def function(tx):
+        account, note = Account(1), {"n": 1}
+        tx.put(typed, name, account)
+        tx.step(plain.put, "note", note)
+        account.cents = note["n"] = 2
+        tx.put(plain, 1, None)
+        with pytest.raises(quorate.Unreadable):
+            await tx.get(typed, 1)
+        return await tx.get_many(plain, ["ann", b"ann", 1, "1"]), await tx.get(typed, "ann")
+
+    assert await shop.atomically(function) == ({"ann": {"cents": 1}, 1: None}, Account(1))
+    assert await plain.get_many(["ann", "note"]) == {"ann": {"cents": 1}, "note": {"n": 1}}
+
+
+async def test_two_writes_of_an_entry_end_like_plain_calls(shop):
+    entries = shop.map("entries")
+    writes = [None, {}, {"ttl": 2000}, {"keep_lifetime": True}, {"ttl": 3000, "keep_lifetime": True}]
+
+    async def state(key):
+        ttl = await entries.ttl(key)
+        return await entries.get(key), ttl if ttl in (None, math.inf) else round(ttl, -3)
+
+    async def function(reads, pair, tx):
+        if reads:
+            await tx.get(entries, "tx")
+        for at, options in enumerate(pair):
+            tx.remove(entries, "tx") if options is None else tx.put(entries, "tx", at, **options)
+
+    for exists, reads, *pair in product([False, True], [False, True], writes, writes):
+        for key in ("tx", "plain"):
+            await (entries.put(key, "old", ttl=1000) if exists else entries.remove(key))
+        for at, options in enumerate(pair):
+            await (entries.remove("plain") if options is None else entries.put("plain", at, **options))
+        await shop.atomically(partial(function, reads, pair))
+        assert await state("tx") == await state("plain"), (exists, reads, pair)
+
+
+async def test_puts_and_steps_of_an_entry_keep_their_order(shop):
+    entries = shop.map("entries")
+
+    async def function(tx):
+        await tx.get_many(entries, ["a", "b"])
+        tx.put(entries, "a", 10)
+        tx.step(entries.increment, "a")
+        tx.step(entries.increment, key="b")
+        tx.put(entries, "b", 10)
+        return await tx.get_many(entries, ["b", "c"])
+
+    assert await shop.atomically(function) == {"b": 10}
+    assert await entries.get_many("ab") == {"a": 11, "b": 10}
+
+
+async def test_each_key_takes_one_of_the_64_steps(shop):
+    entries = shop.map("entries")
+
+    async def function(count, tx):
+        for key in [*range(count), *range(count)]:
+            tx.put(entries, key, await tx.get(entries, key, 0) + 1)
+
+    await shop.atomically(partial(function, 64))
+    with pytest.raises(quorate.TooLarge, match="65 keys"):
+        await shop.atomically(partial(function, 65))
+    assert await entries.get_many(range(65)) == dict.fromkeys(range(64), 2)
+
+
+async def test_misuse_is_refused_with_its_remedy(shop, threaded):
+    entries, cleared, value, queue = shop.map("m"), shop.map("cleared"), shop.value("v"), shop.queue("q")
+
+    async def function(tx):
+        await tx.get(cleared, "read")
+        tx.step(entries.increment, "k")
+        tx.step(cleared.clear)
+        for error, remedy, method, *arguments in [
+            (RuntimeError, "read it first", tx.get, entries, "k"),
+            (RuntimeError, "read it first", tx.get, cleared, "read"),
+            (RuntimeError, "read it first", tx.get_many, cleared, ["unread"]),
+            (RuntimeError, "remove it first", tx.remove, entries, "k"),
+            (ValueError, "use transact", tx.step, queue.poll),
+            (ValueError, "use transact", tx.step, shop.lock("l").try_acquire),
+            (ValueError, "tx.get", tx.step, entries.get, "k"),
+            (ValueError, "another client", tx.get, threaded.map("m")._find(), "k"),
+            (TypeError, "tx.step for other types", tx.get, queue),
+            (TypeError, "default=", tx.get, value, 0),
+            (TypeError, "one key", tx.put, entries, "k"),
+            (TypeError, "no option 'revision'", partial(tx.put, revision=1), entries, "k", 1),
+        ]:
+            with pytest.raises(error, match=remedy):
+                await method(*arguments)
+        return tx
+
+    tx = await shop.atomically(function)
+    for method, *arguments in [
+        (tx.get, value),
+        (tx.put, value, 1),
+        (tx.remove, value),
+        (tx.step, queue.clear),
+    ]:
+        with pytest.raises(RuntimeError, match="has returned"):
+            await method(*arguments)
+
+
+def test_every_method_that_returns_a_grant_counts_as_taking():
+    kinds = [kind for name in quorate.__all__ if inspect.isclass(kind := getattr(quorate, name))]
+    grants = {"H", *(kind.__name__ for kind in kinds if issubclass(kind, Held))}
+    taking = {
+        name
+        for kind in kinds
+        for name, method in inspect.getmembers(kind, inspect.iscoroutinefunction)
+        if name[0] != "_" and grants & set(re.findall(r"\w+", method.__annotations__["return"]))
+    }
+    assert {"try_acquire", "take_many"} <= taking <= atomically.TAKING
+
+
+def test_threads_run_their_own_functions(threaded):
+    accounts, total, jobs = threaded.map("m", type=Account), threaded.value("v"), threaded.work_queue("q")
+    jobs.submit_many(range(12))
+
+    def function(task, tx):
+        tx.put(accounts, "ann", Account(tx.get(accounts, "ann", Account(0)).cents + task.value))
+        tx.put(total, tx.get(total, default=0) + len(tx.get_many(accounts, ["ann", "bob"])))
+        tx.remove(accounts, "bob")
+        tx.step(task.complete)
+        return threading.current_thread()
+
+    def work(_):
+        with jobs.take() as task:
+            return threaded.atomically(partial(function, task)) is threading.current_thread()
+
+    with ThreadPoolExecutor(4) as pool:
+        assert all(pool.map(work, range(12)))
+    assert (accounts.get("ann"), total.get(), jobs.stats().completed) == (Account(66), 12, 12)
+
+
+def test_a_thread_reads_what_it_has_submitted(threaded):
+    entries = threaded.map("entries")
+    for number in range(20):
+        threaded.submit(entries.put_many, {"k": number})
+        assert threaded.atomically(lambda tx: tx.get(entries, "k")) == number
+
+
+@pytest.mark.parametrize("timeout", [0, 0.3])
+def test_a_threads_timeout_covers_all_runs(threaded, timeout):
+    entries = threaded.map("entries")
+
+    def never_commits(tx):
+        tx.put(entries, "copy", tx.get(entries, "k"))
+        entries.increment("k")
+
+    with pytest.raises(TimeoutError, match="atomically"):
+        threaded.atomically(never_commits, timeout=timeout)
+    assert not entries.contains("copy")
+
+
+def test_the_blocking_client_refuses_a_function_that_it_cannot_run(threaded):
+    async def function(tx):
+        pass
+
+    with pytest.raises(TypeError, match="plain function"):
+        threaded.atomically(function)
+    with pytest.raises(TypeError, match="call it directly"):
+        threaded.submit(threaded.atomically, print)
