@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutations import (
     across_groups,
+    atomically,
     backups,
     batches,
     databases,
@@ -44,6 +45,7 @@ PARTS = (
     key_spaces,
     transactions,
     across_groups,
+    atomically,
     databases,
     nopaxos,
     unsent,

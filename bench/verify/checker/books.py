@@ -51,6 +51,8 @@ class Books:
     """Of all accounts."""
     receipts: Mapping[int, Mapping[str, int]]
     """The changes of each transfer, by its amount."""
+    claims: Sequence[str] = ()
+    """The prize of each claim. A caller claims one only if it finds no other claim."""
 
     def imbalances(self) -> Iterator[str]:
         """Describes each account whose balance differs from its receipts. Without any, the sum is 0."""
@@ -71,6 +73,9 @@ def violations(calls: Sequence[Booking], books: Books) -> Iterator[str]:
         if total and len(call.values) == len(books.values):
             yield f"a read of all accounts has the wrong sum: {call}"
     yield from books.imbalances()
+    for prize, claims in Counter(books.claims).items():
+        if claims > 1:
+            yield f"write skew: {prize} has {claims} claims"
     done = [call for call in calls if call.ended_ms is not None or call.amount in books.receipts]
     unsure = [call for call in calls if call.ended_ms is None and not call.amount and not call.is_refused]
     least, more = (Counter(account for call in some for account in call.changes) for some in (done, unsure))

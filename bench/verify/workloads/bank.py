@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from quorate.bench.verify.checker.books import VERSIONS, Booking, Books, violations
 from quorate.bench.verify.workloads.histories import HistoryViolation, attempt, raise_if_final
@@ -18,20 +18,27 @@ from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.steps import NotApplied, Step, step
 from quorate.router.client.openers import Openers
 
+if TYPE_CHECKING:  # This module also runs with the packages of release 1.0.
+    from quorate.primitives.handles.atomically import Transaction
+
 SPREAD: Final = ("ann", "bob", "cy", "di")
 """Keys of a map with three partitions, so at least two share a slot."""
 PINNED: Final = ("ed", "flo")
 """Keys of a map without partitions."""
 TILL: Final = "till"
 """A counter, which a transaction reserves as a whole."""
-ACCOUNTS: Final = (*SPREAD, *PINNED, TILL)
+ENTRIES: Final = (*SPREAD, *PINNED)
+ACCOUNTS: Final = (*ENTRIES, TILL)
 LIMITS_MS: Final = (None, None, None, None, None, 3, 10, 20, 40, 200, 2000)
 """Timeouts of calls. The short ones cancel transactions in each of their rounds."""
 LIFETIMES: Final = ({"ttl": 0.01}, {"ttl": 0.03}, {"ttl": 0.2}, {"session": True}, {"session": True})
 """Of drafts, which should often end while they are reserved."""
 DRAFT: Final = "draft"
+PRIZE: Final = "prize"
 WAIT_MS: Final = 300
 """For a lock."""
+RUNS_MS: Final = 2000
+"""For all runs of a function. Plain writes to so few accounts can outdate its reads again and again."""
 WORK_MS: Final = (0, 0, 20, 200)
 """Between a grant and its transfer."""
 _UNCONDITIONAL: Final = ("get", "get_many", "add", "increment", "put")
@@ -76,7 +83,8 @@ class Branch:
             rows = {key: row for one in (self.spread, self.pinned) async for key, row in one.items()}
             if values == await self._values():
                 receipts = {key: row for key, row in rows.items() if isinstance(row, dict)}
-                return Books(values, receipts), {key for key, row in rows.items() if row == DRAFT}
+                claims = [row for row in rows.values() if str(row).startswith(PRIZE)]
+                return Books(values, receipts, claims), {key for key, row in rows.items() if row == DRAFT}
 
     async def _values(self) -> dict[str, int]:
         return {account: await _alone(self.get(account)) for account in ACCOUNTS}
@@ -86,7 +94,8 @@ class BankWorkload(Workload):
     """Transfers and reads across groups, beside plain calls on the same accounts.
 
     A transfer may be conditional, be fenced by a lock, take a lock, or replace or leave a *draft*: an entry
-    that expires or ends with its session.
+    that expires or ends with its session. Other transfers and audits use ``atomically``, and so do the claims
+    of *prizes*, which write skew would give away twice.
     """
 
     NAME = "bank"
@@ -139,7 +148,7 @@ class BankWorkload(Workload):
 
     async def _turn(self, branch: Branch, runtime: Runtime) -> None:
         random = runtime.random
-        draw, account = random.randrange(20), random.choice(ACCOUNTS)
+        draw, account = random.randrange(24 if self._options else 20), random.choice(ACCOUNTS)
         if draw < 8:
             await self._transfer(branch, runtime, {})
         elif draw < 10:
@@ -151,8 +160,44 @@ class BankWorkload(Workload):
                 await self._plain(branch, runtime, one, writes=False)
         elif draw < 19:
             await self._plain(branch, runtime, account, writes=True)
-        else:  # It waits for all reservations of the map.
+        elif draw < 20:  # It waits for all reservations of the map.
             await attempt(runtime, random.choice(LIMITS_MS), branch.map_of(account).size)
+        elif draw < 23:
+            await self._decide(branch, runtime, next(self._amounts) if draw < 22 else 0)
+        else:
+            prize, rivals = f"{PRIZE} {next(self._amounts)}", random.sample(ENTRIES, 2)
+            await runtime.together(
+                [partial(self._claim, branch, runtime, prize, rivals, one) for one in rivals]
+            )
+
+    async def _decide(self, branch: Branch, runtime: Runtime, amount: int) -> None:
+        """Reads three accounts, and transfers the amount, if any, between two of them."""
+        source, target, _ = accounts = runtime.random.sample(ENTRIES, 3)
+        changes = {source: -amount, target: amount} if amount else {}
+        call = Booking("atomic transfer" if amount else "atomic audit", runtime.now_ms(), changes)
+
+        async def decide(tx: Transaction) -> dict[str, int]:
+            values = {one: await tx.get(branch.map_of(one), one, 0) for one in accounts}
+            for account, money in changes.items():
+                values[account] += money * VERSIONS + 1
+                tx.put(branch.map_of(account), account, values[account])
+            if amount:
+                tx.step(branch.map_of(source).put, amount, changes)
+            return values
+
+        async def send() -> None:
+            call.values = await branch.client.atomically(decide)
+
+        await self._book(runtime, call, send, runtime.random.choice(LIMITS_MS) or RUNS_MS)
+
+    async def _claim(self, branch: Branch, runtime: Runtime, prize: str, rivals: list[str], own: str) -> None:
+        async def claim(tx: Transaction) -> None:
+            if not any([await tx.get(branch.map_of(one), f"{one}'s {prize}") for one in rivals]):
+                tx.put(branch.map_of(own), f"{own}'s {prize}", prize)
+
+        await self._book(
+            runtime, Booking("claim", runtime.now_ms()), partial(branch.client.atomically, claim)
+        )
 
     async def _audit(self, branch: Branch, runtime: Runtime) -> None:
         random = runtime.random
