@@ -126,7 +126,7 @@ def left(view: View, row: bytes) -> int:
     expiry = int(U64.unpack_from(row, _EXPIRY_AT)[0])
     if not expiry or expiry & BOUND_BIT:
         return expiry
-    return max(1, expiry - 1 - view.log_time_ms)  # Undo the 1 ms that write() adds.
+    return max(1, expiry - 1 - view.effect_ms)  # Undo the 1 ms that write() adds.
 
 
 def _is_plain(row: bytes) -> bool:
@@ -233,7 +233,7 @@ def write(
             _unhook(ctx, at, old)
     if ttl_ms:
         # Log time is rounded down to milliseconds, so one more keeps the entry from expiring early.
-        deadline_ms = ctx.log_time_ms + ttl_ms + 1
+        deadline_ms = ctx.effect_ms + ttl_ms + 1
         timer = ctx.arm(deadline_ms, _EXPIRE + at)
         row = b"".join((event_id, lasting[:8], U64.pack(deadline_ms), timer))
     elif bound:

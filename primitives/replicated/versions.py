@@ -472,7 +472,7 @@ def kept_ms(view: View) -> int:
 
 def _arm_mark(ctx: Context) -> None:
     ctx.table(META).put(_MARKING, b"")
-    ctx.arm(ctx.log_time_ms + max(_MARK_MS_MIN, kept_ms(ctx) // _MARKS_PER_PERIOD), _MARK)
+    ctx.arm(ctx.effect_ms + max(_MARK_MS_MIN, kept_ms(ctx) // _MARKS_PER_PERIOD), _MARK)
 
 
 def _mark(ctx: Context) -> None:

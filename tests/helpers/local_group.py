@@ -179,13 +179,15 @@ class Group:
         """The numbers of ended sessions."""
         self.applied: Applied = Applied([], [], [], [], [])
         """The last entry's."""
+        self.level = 0
+        """The feature level that entries carry; 0: none."""
         self._entries = 0
         self._flush_every = flush_every
 
     def apply(self, *records: bytes) -> list[bytes | None]:
         """Applies one entry. Returns the answers, None for deferred replies. Sessions get those once they are
         there."""
-        applied = self.applied = self.applier.apply(encode_entry(self.now_ms, records))
+        applied = self.applied = self.applier.apply(encode_entry(self.now_ms, records, self.level))
         for number, slot, sequence, answer in applied.deferred:
             assert (number, slot, sequence) not in self.deferred, "answered twice"
             assert number not in self.ended, "answered after its end"

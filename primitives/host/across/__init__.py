@@ -29,7 +29,7 @@ a revision above the floor. A client whose ticket is too old makes a new attempt
 
 The trap: FINISH must never fail, although time passes and sessions end after PREPARE. So it replays the time,
 the level and the live sessions that PREPARE saw. Timers of reserved data are parked, and the cleanup after a
-session waits.
+session waits. Only durations count from FINISH (``View.effect_ms``), since a later deadline fails no step.
 
 - ``reservations.py``: what is reserved, and what a request touches
 - ``attempts.py``: applies the records above

@@ -18,6 +18,7 @@ from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import BufferedTable, Tables
 from quorate.primitives.host.transactions import Transactions, steps_of
+from quorate.primitives.levels import LEVEL_OF_FULL_DURATIONS
 from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION
 from quorate.primitives.replicated.machine import ALL_KEYS, NO_KEY, OK, Result
 from quorate.primitives.wire.attempt_records import (
@@ -386,10 +387,11 @@ class Attempts:
             seen.alive, seen.ended = dict.fromkeys(numbers[:alive]), list(numbers[alive:])
         now_ms, level_now = context.log_time_ms, context.level
         context.log_time_ms, context.level = at_ms, level
+        context.reserved_ms = now_ms - at_ms if level >= LEVEL_OF_FULL_DURATIONS else 0
         run: Any = self._transactions.run
         steps = catalog, CatalogOp.FINISH, _stored_steps(row)
         code, answer = self._execution.execute(catalog, session, sequence, run, *steps)
-        context.log_time_ms, context.level, context.seen = now_ms, level_now, None
+        context.log_time_ms, context.level, context.seen, context.reserved_ms = now_ms, level_now, None, 0
         if code != Code.OK:
             self.broken += 1
             answer = self._answer((Code.MACHINE_FAILED, _BROKEN))

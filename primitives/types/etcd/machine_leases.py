@@ -67,7 +67,7 @@ def times(view: View, number: int) -> tuple[int, int] | None:
     if found is None:
         return None
     ttl_s, deadline_ms, _ = found
-    return ttl_s, min(ttl_s, max(0, deadline_ms - view.log_time_ms) // 1000)
+    return ttl_s, min(ttl_s, max(0, deadline_ms - view.effect_ms) // 1000)
 
 
 def page_of_keys(view: View, number: int, after: bytes, rows_max: int) -> bytes:
@@ -122,7 +122,7 @@ def grant(ctx: Context, number: int, ttl_s: int) -> int:
 
 def _deadline_ms(ctx: Context, ttl_s: int) -> int:
     # Log time is rounded down to milliseconds, so one more keeps the lease from ending early.
-    return ctx.log_time_ms + 1000 * ttl_s + 1
+    return ctx.effect_ms + 1000 * ttl_s + 1
 
 
 def renew(ctx: Context, number: int) -> int:

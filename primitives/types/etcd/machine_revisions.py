@@ -171,7 +171,7 @@ def compact(ctx: Context, revision: int) -> None:
     ctx.table(META).put(STATE, _PRESENT.pack(state.revision, state.at, revision))
     if ctx.level >= LEVEL_OF_LARGE_KEY_SPACES:
         ctx.table(META).put(_KEPT, _TWO.pack(_kept(ctx, state), revision))
-        ctx.arm(ctx.log_time_ms + GRACE_MS, _REMOVE + _TWO.pack(revision, at))
+        ctx.arm(ctx.effect_ms + GRACE_MS, _REMOVE + _TWO.pack(revision, at))
     else:
         kv_versions.compact(ctx, at, keeps_events=True)
         _trim(ctx, revision)
@@ -199,7 +199,7 @@ def hold(ctx: Context, revision: int) -> None:
     """Protects ``revision`` and all later ones from compaction for :data:`HOLD_MS`. Raises
     :class:`Refused`."""
     to_read(ctx, revision, is_kept=True)
-    until_ms = ctx.log_time_ms + HOLD_MS
+    until_ms = ctx.effect_ms + HOLD_MS
     ctx.table(META).put(_HELD + U64.pack(revision), U64.pack(until_ms))
     ctx.arm(until_ms, _RELEASE + U64.pack(revision))
 

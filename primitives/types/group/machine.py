@@ -263,7 +263,7 @@ def _end(ctx: Context, id: bytes, member: _Member) -> None:
         _remove(ctx, id, member)
         return
     # Log time is rounded down to milliseconds, so one more keeps the period from ending early.
-    timer = ctx.arm(ctx.log_time_ms + member.grace_ms + 1, _EXPIRE + U64.pack(member.token) + id)
+    timer = ctx.arm(ctx.effect_ms + member.grace_ms + 1, _EXPIRE + U64.pack(member.token) + id)
     _save(ctx, id, member._replace(timer=timer), LOST)
     _settle(ctx, member.since, member.token, id)
 

@@ -53,7 +53,7 @@ def left_ms(view: View, lease: int) -> tuple[int, int] | None:
     if row is None:
         return None
     _, ttl_ms, deadline_ms = _LEASE.unpack_from(row)
-    return ttl_ms, max(0, deadline_ms - view.log_time_ms)
+    return ttl_ms, max(0, deadline_ms - view.effect_ms)
 
 
 def keys(view: View, lease: int, after: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -85,7 +85,7 @@ def grant(ctx: Context, ttl_ms: int) -> int:
 
 def _row(ctx: Context, lease: bytes, ttl_ms: int) -> bytes:
     # Log time is rounded down to milliseconds, so one more keeps the lease from ending early.
-    deadline_ms = ctx.log_time_ms + ttl_ms + 1
+    deadline_ms = ctx.effect_ms + ttl_ms + 1
     return _LEASE.pack(0, ttl_ms, deadline_ms) + ctx.arm(deadline_ms, _END + lease)
 
 

@@ -222,7 +222,7 @@ class Locks:
     def _close(self, ctx: Context, name: bytes, state: _State) -> _State:
         """Closes a lock whose holder's session has ended, until its delay is over."""
         # Log time is rounded down to milliseconds, so one more keeps the lock from opening early.
-        until_ms = ctx.log_time_ms + state.delay_ms + 1
+        until_ms = ctx.effect_ms + state.delay_ms + 1
         ctx.arm(until_ms, self._timer + name)
         state = state._replace(session=0, delay_ms=0, closed_until_ms=until_ms)
         self._save(ctx, name, state)

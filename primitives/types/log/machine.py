@@ -185,7 +185,7 @@ def _append(ctx: Context, args: list[Any], body: bytes) -> Result:
     for value in values:
         key = U64.pack(index)
         event_id = ctx.emit(EventKind.PUT, key, value, kept=True)
-        entries.put(key, _ENTRY.pack(event_id, ctx.log_time_ms, len(value)))
+        entries.put(key, _ENTRY.pack(event_id, ctx.effect_ms, len(value)))
         index += 1
     # Quicker than _replace, which is interpreted.
     longer = tuple.__new__(_State, (state.oldest, state.first, index, state.size + len(body), *state[4:]))

@@ -168,7 +168,7 @@ def _submit_expiring(ctx: Context, args: list[Any], body: bytes) -> Result:
     if len(args) < 3 or not within(args[2], 1, TTL_MS_MAX):
         return BAD_ARGS
     # Log time is rounded down to milliseconds, so one more keeps the tasks from ending early.
-    return _submit(ctx, args[:2] + args[3:], body, ctx.log_time_ms + args[2] + 1)
+    return _submit(ctx, args[:2] + args[3:], body, ctx.effect_ms + args[2] + 1)
 
 
 def _take(ctx: Context, args: list[Any], body: bytes) -> Result:
@@ -234,7 +234,7 @@ def _finish(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
     else:
         if task.timer != NO_TIMER:
             ctx.disarm(task.timer)
-        timer = ctx.arm(ctx.log_time_ms + args[2] + 1, DUE + U64.pack(id)) if args[2] else NO_TIMER
+        timer = ctx.arm(ctx.effect_ms + args[2] + 1, DUE + U64.pack(id)) if args[2] else NO_TIMER
         tasks.put(ctx, id, task._replace(timer=timer))
     return OK
 
@@ -354,7 +354,7 @@ def _load(ctx: Context, args: list[Any], body: bytes) -> Result:
     if existing is not None:
         return OK if tasks.value_of(ctx, existing) == body else CONDITION
     event_id = ctx.emit(EventKind.PUT, U64.pack(id), body, kept=True)
-    task = TaskRow(event_id, rank(priority), attempts, end_ms=ctx.log_time_ms + ttl_ms + 1 if ttl_ms else 0)
+    task = TaskRow(event_id, rank(priority), attempts, end_ms=ctx.effect_ms + ttl_ms + 1 if ttl_ms else 0)
     state = state._replace(last=max(state.last, id))
     if delay_ms is None:
         save(ctx, tasks.bury(ctx, state, id, task, error))

@@ -217,7 +217,7 @@ def delay(ctx: Context, state: State, id: int, task: TaskRow, delay_ms: int) -> 
     if not delay_ms:
         return make_ready(ctx, state, id, task)
     # Log time is rounded down to milliseconds, so one more keeps the delay from ending early.
-    due_ms = ctx.log_time_ms + delay_ms + 1
+    due_ms = ctx.effect_ms + delay_ms + 1
     timer = ctx.arm(min(due_ms, task.end_ms or due_ms), DUE + U64.pack(id))
     put(ctx, id, task._replace(state=TaskState.DELAYED, session=0, token=0, timer=timer))
     return state._replace(delayed=state.delayed + 1)
@@ -366,7 +366,7 @@ def _assign_first(ctx: Context, state: State, session: int, limit_ms: int) -> tu
     if task.end_ms:
         ctx.disarm(task.timer)
     ctx.table(HELD).put(HELD_BY.pack(session, id), b"")
-    timer = ctx.arm(ctx.log_time_ms + limit_ms + 1, DUE + U64.pack(id)) if limit_ms else NO_TIMER
+    timer = ctx.arm(ctx.effect_ms + limit_ms + 1, DUE + U64.pack(id)) if limit_ms else NO_TIMER
     attempt, token = task.attempts + 1, ctx.revision
     assigned = TaskRow(task.event_id, order, attempt, TaskState.ASSIGNED, session, token, timer, task.end_ms)
     put(ctx, id, assigned)

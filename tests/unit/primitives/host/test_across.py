@@ -35,8 +35,9 @@ ONE, TWO = encode_value(1), encode_value(2)
 class Stage:
     """Primitives in one slot. No answer is acknowledged."""
 
-    def __init__(self, *names):
+    def __init__(self, *names, level=0):
         self.group, self.numbers = Group(flush_every=3), count(1)
+        self.group.level = level
         self.alice, self.bob = self.group.client("alice"), self.group.client("bob")
         self.ids = {TYPES[name]: self.group.create(self.bob, name, TYPES[name]) for name in names}
 
