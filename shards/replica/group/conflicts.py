@@ -13,6 +13,8 @@ reservation, and clients of all releases then send it again. Waiting here saves 
   each would keep the line waiting for a round of the log. That is a guess, so its limits still apply.
 - A PREPARE that has waited for long must be sent again when its turn comes. Its client may have frozen, and
   each such PREPARE would block the others for another deadline.
+- If too much waits, the slot with the most gives way. Its requests may be waiting for a transaction whose
+  next command needs a place in another slot's line.
 """
 
 from __future__ import annotations
@@ -74,6 +76,10 @@ class Request:
             self.session, self.is_prepare = asked.session_id, _is_prepare(asked)
             self.sequence = asked.sequence + (0 if isinstance(asked, Command) else len(asked.bodies) - 1)
 
+    @property
+    def size(self) -> int:
+        return _REQUEST_BYTES + len(self.data)
+
     def is_retry(self, applier: Applier) -> bool:
         """Whether it is a command that will only fetch its stored answer."""
         asked = self.asked
@@ -101,10 +107,12 @@ def unparks_timers(applier: Applier, record: Record) -> bool:
 class _Line:
     """What a leader knows of one slot besides its applied state."""
 
-    __slots__ = ("expected", "finishing", "proposed", "sessions", "waiting", "wanted")
+    __slots__ = ("expected", "finishing", "proposed", "sessions", "size", "waiting", "wanted")
 
     def __init__(self) -> None:
         self.waiting: list[Request] = []
+        self.size = 0
+        """The bytes that these count."""
         self.sessions: dict[bytes, int] = {}
         """The sessions with waiting commands, each with the last sequence."""
         self.wanted = Owners()
@@ -152,12 +160,14 @@ class _Line:
 
     def keep(self, request: Request) -> None:
         self.waiting.append(request)
+        self.size += request.size
         if request.session:
             self.sessions[request.session] = request.sequence
 
     def restart(self) -> list[Request]:
         """Empties the line, and returns who was in it."""
         waiting, self.waiting, self.sessions, self.wanted = self.waiting, [], {}, Owners()
+        self.size = 0
         return waiting
 
     def _conflicts(self, applier: Applier, request: Request) -> bool:
@@ -226,15 +236,21 @@ class Conflicts:
         passes = line.lets_pass(applier, request)
         if not passes:
             request.since_us = outbox.counts.round_us
-            self._bytes += _REQUEST_BYTES + len(request.data)
-            while self._bytes > WAITING_BYTES_MAX and line.waiting:  # The oldest most likely has no caller.
-                oldest = line.waiting.pop(0)
-                self._bytes -= _REQUEST_BYTES + len(oldest.data)
-                self.due[slot] = None
-                outbox.answer(oldest.origin, _TOO_MANY)
+            self._bytes += request.size
         if line.waiting or line.proposed:
             self.lines[slot] = line
+        while self._bytes > WAITING_BYTES_MAX:
+            self._evict(outbox)
         return passes
+
+    def _evict(self, outbox: Outbox) -> None:
+        _, slot = max([(line.size, slot) for slot, line in self.lines.items()])
+        fullest = self.lines[slot]
+        oldest = fullest.waiting.pop(0)  # It most likely has no caller.
+        fullest.size -= oldest.size
+        self._bytes -= oldest.size
+        self.due[slot] = None
+        outbox.answer(oldest.origin, _TOO_MANY)
 
     def _replace(self, line: _Line, request: Request, outbox: Outbox) -> None:
         """The client sends its commands again, with no-ops for those that were cancelled."""
@@ -253,7 +269,7 @@ class Conflicts:
         for request in line.restart():
             if is_dropped(request):
                 dropped.append(request)
-                self._bytes -= _REQUEST_BYTES + len(request.data)
+                self._bytes -= request.size
                 self.due[slot] = None
             else:
                 line.keep(request)
@@ -311,7 +327,7 @@ class Conflicts:
                 else:
                     passes = line.lets_pass(applier, request)
                 if passes:
-                    self._bytes -= _REQUEST_BYTES + len(request.data)
+                    self._bytes -= request.size
                     if request.is_prepare and outbox.counts.round_us - request.since_us > STALE_US:
                         line.unexpect(request.session, request.sequence)
                         outbox.answer(request.origin, _SEND_AGAIN)

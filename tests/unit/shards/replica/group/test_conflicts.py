@@ -12,7 +12,13 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Query, Type, decode_command
 from quorate.primitives.wire.transaction_records import encode_parts
-from quorate.shards.replica.group.conflicts import RESERVATIONS_A_SESSION_MAX, STALE_US, Conflicts, Request
+from quorate.shards.replica.group.conflicts import (
+    RESERVATIONS_A_SESSION_MAX,
+    STALE_US,
+    WAITING_BYTES_MAX,
+    Conflicts,
+    Request,
+)
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.outbox import Outbox
 from tests.helpers.local_group import EPOCH, SLOT
@@ -212,3 +218,16 @@ def test_prepares_that_only_seem_outdated_count_towards_the_limit():
     leader.finish()
     leader.released()
     assert len(leader.group.applier.reserved[SLOT].held) == RESERVATIONS_A_SESSION_MAX
+
+
+@pytest.mark.parametrize("next_slot", [SLOT - 1, SLOT + 1])
+def test_waiting_requests_do_not_evict_the_transaction_that_they_wait_for(next_slot):
+    leader = Leader()
+    large = leader.put(K)._replace(body=encode_value(bytes(WAITING_BYTES_MAX // 64)))
+    for _ in range(70):
+        assert not leader.admits(large, prepares=True)
+    assert leader.admits(large, leader.bob, prepares=True, slot=next_slot)
+    assert not leader.admits(large, leader.alice, prepares=True, slot=next_slot)
+    waiting = leader.conflicts.clear()
+    assert sum(one.size for one in waiting) <= WAITING_BYTES_MAX
+    assert leader.alice.id in [one.session for one in waiting]
