@@ -31,7 +31,7 @@ import trio
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import NOT_FOUND, UNAVAILABLE, Failure
 from quorate.primitives.errors import OutcomeUnknown, QuorateError
-from quorate.primitives.host.across.pauses import EXPIRED
+from quorate.primitives.host.two_phase.pauses import EXPIRED
 from quorate.primitives.wire.attempt_records import PAUSE_MS_MAX
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client

@@ -45,7 +45,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.across.attempts import Attempts
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import PLAIN, WAITER
 from quorate.primitives.host.deduplication import DeduplicationTable, Target
@@ -56,6 +55,7 @@ from quorate.primitives.host.layout import ATTENDED
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.transactions import Transactions, has_steps
+from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.unsent import UnsentMarks
 from quorate.primitives.levels import (
     LEVEL_OF_HOLDS,
@@ -97,7 +97,6 @@ class Commands:
     """Deduplicates a group's commands, and passes the new ones to the state machines."""
 
     __slots__ = (
-        "_across",
         "_alive",
         "_answers_stored_max",
         "_draining",
@@ -109,6 +108,7 @@ class Commands:
         "_reserved",
         "_sessions",
         "_transactions",
+        "_two_phase",
         "_unsent",
     )
 
@@ -120,14 +120,14 @@ class Commands:
         slots: Slots,
         *,
         transactions: Transactions,
-        across: Attempts,
+        two_phase: Participant,
         draining: Draining,
         unsent: UnsentMarks,
         answers_stored_max: int,
     ) -> None:
         self._transactions: Final = transactions
-        self._across: Final = across
-        self._reserved: Final = across.reservations.slots
+        self._two_phase: Final = two_phase
+        self._reserved: Final = two_phase.reservations.slots
         self._draining: Final = draining
         self._unsent: Final = unsent
         self._execution: Final = execution
@@ -187,7 +187,7 @@ class Commands:
             self._sessions.touch(dedup)
         if self._is_full(dedup.held):
             return self._refusal(Code.ANSWERS_FULL)
-        if (self._reserved or type_ == Type.CATALOG) and self._across.blocks(command):
+        if (self._reserved or type_ == Type.CATALOG) and self._two_phase.blocks(command):
             return self._refusal(Code.OUT_OF_ORDER)
         target = (slot, primitive, partition)
         if type_ == Type.SESSION:
@@ -202,7 +202,7 @@ class Commands:
             elif type_ == Type.CATALOG and op == CatalogOp.TRANSACT and self._has_transactions:
                 code, answer = self._transactions.apply(instance, dedup.session, command)
             elif has_steps(type_, op) and self._execution.context.level >= LEVEL_OF_RESERVATIONS:
-                code, answer = self._across.command(instance, dedup.session, command)
+                code, answer = self._two_phase.command(instance, dedup.session, command)
             else:
                 code, answer = self._execution.apply(instance, dedup.session, sequence, op, args, body)
         dedup.last = sequence
@@ -271,7 +271,7 @@ class Commands:
             dedup.acknowledge(acknowledged, exceptions)
             if not dedup.dirty:
                 self._sessions.touch(dedup)
-            if self._reserved and self._across.blocks(batch):
+            if self._reserved and self._two_phase.blocks(batch):
                 return self._refusal(Code.OUT_OF_ORDER)
         target = (slot, primitive, partition)
         instance = self._instances.find(target)

@@ -18,7 +18,6 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.across.reservations import Reservations
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.deleting import Deleting
@@ -27,6 +26,7 @@ from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import ATTENDED, HOST_TARGET, OF_TARGET, HostTimer, Mark, target_of
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.two_phase.reservations import Reservations
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.records import LETS_GO, U64, SessionOp, encode_answer
 
@@ -85,7 +85,7 @@ class Draining:
         context = self._execution.context
         changed, context.draining = context.draining, []
         for key in changed:
-            if self._reservations.touch(key):  # The reservation's end comes back here.
+            if self._reservations.is_reserved(key):  # The reservation's end comes back here.
                 continue
             instance = self._instances.find(key)
             if instance is not None and self._began_ms(instance) >= 0 and self._keeper(instance) is None:

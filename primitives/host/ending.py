@@ -9,7 +9,6 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from quorate.primitives.host.across.attempts import Attempts
 from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER
 from quorate.primitives.host.deduplication import DeduplicationTable
@@ -19,6 +18,7 @@ from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer, af
 from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS, Session, SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.unsent import UnsentMarks
 from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
@@ -42,7 +42,6 @@ class Ending:
     rows."""
 
     __slots__ = (
-        "_across",
         "_execution",
         "_instances",
         "_reservations",
@@ -51,6 +50,7 @@ class Ending:
         "_skipped",
         "_slots",
         "_tables",
+        "_two_phase",
         "_unsent",
     )
 
@@ -64,10 +64,10 @@ class Ending:
         execution: Execution,
         slots: Slots,
         unsent: UnsentMarks,
-        across: Attempts,
+        two_phase: Participant,
     ) -> None:
-        self._across: Final = across
-        self._reservations: Final = across.reservations
+        self._two_phase: Final = two_phase
+        self._reservations: Final = two_phase.reservations
         self._skipped: Final[dict[int, None]] = {}
         """The slots in which the last slice has left something, because a transaction has reserved it."""
         self._unsent: Final = unsent
@@ -103,7 +103,7 @@ class Ending:
         if session is None:
             return
         is_done = self._slice(session)
-        waits_ms = [self._across.retry_ms(slot) for slot in self._skipped] if is_done else [0]
+        waits_ms = [self._two_phase.retry_ms(slot) for slot in self._skipped] if is_done else [0]
         if waits_ms:
             self._tables.begin()
             self._arm(min(waits_ms), payload)
@@ -164,7 +164,7 @@ class Ending:
                 # This does not count against the budget, since other replicas may lack this hold.
                 holdings.delete(key)
                 continue
-            if self._reservations.touch((slot, primitive, partition)):
+            if self._reservations.is_reserved((slot, primitive, partition)):
                 self._skipped[slot] = None
                 continue
             done = True

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.host.across.attempts import Attempts
 from quorate.primitives.host.comparing import Comparing, is_inert
 from quorate.primitives.host.deleting import Deleting
 from quorate.primitives.host.draining import Draining
@@ -21,6 +20,7 @@ from quorate.primitives.host.layout import HOST_ID, HOST_TARGET, TARGET, HostTim
 from quorate.primitives.host.slots import DueTimer, Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.timers import is_apart
+from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import FIXED_REVISIONS, Fire
@@ -39,7 +39,6 @@ class Firing:
     """Runs the due timers of a group."""
 
     __slots__ = (
-        "_across",
         "_comparing",
         "_context",
         "_deleting",
@@ -52,6 +51,7 @@ class Firing:
         "_reserved",
         "_slots",
         "_tables",
+        "_two_phase",
     )
 
     def __init__(
@@ -63,7 +63,7 @@ class Firing:
         *,
         histories: Histories,
         comparing: Comparing,
-        across: Attempts,
+        two_phase: Participant,
         ending: Ending,
         deleting: Deleting,
         draining: Draining,
@@ -76,12 +76,12 @@ class Firing:
         self._slots: Final = slots
         self._histories: Final = histories
         self._comparing: Final = comparing
-        self._across: Final = across
+        self._two_phase: Final = two_phase
         self._ending: Final = ending
         self._deleting: Final = deleting
         self._draining: Final = draining
         self._idling: Final = idling
-        self._reserved: Final = across.reservations.slots
+        self._reserved: Final = two_phase.reservations.slots
 
     def fire(self, record: Fire) -> tuple[int, int]:
         """Runs the due timers, as many as the record and the limits of this module allow. Returns the number
@@ -89,8 +89,8 @@ class Firing:
         fired = numbered = written = 0
         context = self._context
         context.served_ms = record.served_ms
-        if self._across.wanted:
-            self._across.before_timers()
+        if self._two_phase.wanted:
+            self._two_phase.before_timers()
         is_fixed, count = record.count & FIXED_REVISIONS, record.count & ~FIXED_REVISIONS
         isolates = context.level >= LEVEL_OF_INTERRUPTIONS
         last_revision = Revision(context.revision + max(2 * count if isolates else count, 1) - 1)
@@ -122,10 +122,10 @@ class Firing:
                     context.revision = Revision(context.revision + 1)
                 numbered += 1
             if primitive == HOST_ID:
-                if not (self._reserved and self._across.postpones(None, handle, payload)):
+                if not (self._reserved and self._two_phase.park_if_reserved(None, handle, payload)):
                     self._fire_host(payload, is_unnumbered)
             elif instance is not None and not (
-                self._reserved and self._across.postpones(instance, handle, payload)
+                self._reserved and self._two_phase.park_if_reserved(instance, handle, payload)
             ):
                 self._execution.run(instance, 0, 0, instance.machine.timer, payload)
             written += self._tables.written()
@@ -158,9 +158,9 @@ class Firing:
         elif kind == HostTimer.SURVEY:
             self._idling.survey(payload[1:])
         elif kind == HostTimer.ATTEMPTS:
-            self._across.tick(payload)
+            self._two_phase.tick(payload)
         elif kind == HostTimer.RESUME:
-            self._across.pauses.resume(payload[1:])
+            self._two_phase.pauses.resume(payload[1:])
         else:
             self._ending.timer(payload)
 

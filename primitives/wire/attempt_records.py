@@ -1,4 +1,4 @@
-"""The records of transactions across groups; ``host/across/__init__.py`` has the theory."""
+"""The records of transactions across groups; ``host/two_phase/__init__.py`` has the theory."""
 
 from __future__ import annotations
 

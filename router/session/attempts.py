@@ -1,4 +1,4 @@
-"""The client's side of one attempt at a transaction across groups; see ``primitives/host/across/``.
+"""The client's side of one attempt at a transaction across groups; see ``primitives/host/two_phase/``.
 
 The session runs the attempt, not the caller's task. So after a cancellation it still ends its reservations
 at once, and gives back what it was granted.

@@ -18,7 +18,6 @@ from typing import Final
 from quorate.shards.engine.balancing.balancer import Balancer
 from quorate.shards.engine.balancing.growth import Growth
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.jobs.attempts import AttemptEndings
 from quorate.shards.engine.jobs.deletions import Deletions
 from quorate.shards.engine.jobs.leader_balancer import LeaderBalancer
 from quorate.shards.engine.jobs.level_checks import LevelChecks
@@ -28,6 +27,7 @@ from quorate.shards.engine.jobs.member_changes import MemberChanges
 from quorate.shards.engine.jobs.moves import Moves
 from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
 from quorate.shards.engine.jobs.state_hashes import Answer, StateHashes
+from quorate.shards.engine.jobs.transaction_resolver import TransactionResolver
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 
@@ -40,7 +40,7 @@ class Jobs:
     ) -> None:
         self.lookups: Final = PartitionLookups(context, send)
         self.deletions: Final = Deletions(context, send)
-        self.attempts: Final = AttemptEndings(context, send)
+        self.resolver: Final = TransactionResolver(context, send)
         self.digests: Final = Comparisons(context, send)
         self.level_checks: Final = LevelChecks(context, send)
         self.members: Final = MemberChanges(context, send)
@@ -67,7 +67,7 @@ class Jobs:
             NodePart.LOOKUPS: self.lookups.answered,
             NodePart.OPENINGS: self.lookups.answered,
             NodePart.DELETIONS: self.deletions.answered,
-            NodePart.ATTEMPTS: self.attempts.answered,
+            NodePart.ATTEMPTS: self.resolver.answered,
             NodePart.COMPARISONS: self.digests.answered,
             NodePart.LEVELS: self.level_checks.answered,
             NodePart.MOVES: self.moves.answered,

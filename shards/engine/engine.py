@@ -609,7 +609,7 @@ class Engine:
             if driver.applying.has_deletions:
                 self._jobs.deletions.take(now_ms, driver)
             if driver.applying.has_attempts:
-                self._jobs.attempts.take(driver)
+                self._jobs.resolver.take(driver)
             if driver.applying.has_comparisons:
                 self._jobs.digests.take(driver)
             if driver.applying.asks_level:

@@ -1,11 +1,11 @@
 """Planted bugs in transactions across groups."""
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.across.attempts import Attempts
-from quorate.primitives.host.across.reservations import Reservations
 from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.two_phase.participant import Participant
+from quorate.primitives.host.two_phase.reservations import Reservations
 from quorate.primitives.wire.attempt_records import NodeOp
-from quorate.shards.engine.jobs.attempts import AttemptEndings
+from quorate.shards.engine.jobs.transaction_resolver import TransactionResolver
 from quorate.shards.replica.group.reads import Reads
 from tests.mutations.registry import mutation
 
@@ -19,7 +19,7 @@ TIDY = "a transaction leaves nothing behind"
     "no-floor", "A COMMIT succeeds after RESOLVE has aborted its attempt.", rule=ALL_OR_NONE, suites=PAUSED
 )
 def _no_floor(patch):
-    patch.setattr(Attempts, "_floor", lambda self, slot: 0)
+    patch.setattr(Participant, "_floor", lambda self, slot: 0)
 
 
 @mutation("early-forget", "A decision goes before all slots have finished.", rule=ALL_OR_NONE, suites=PAUSED)
@@ -28,7 +28,7 @@ def _early_forget(patch):
         if decided:
             self._send(NodeOp.FORGET, [slot], b"".join(decided))
 
-    patch.setattr(AttemptEndings, "_sweep", sweep)
+    patch.setattr(TransactionResolver, "_sweep", sweep)
 
 
 @mutation(
@@ -62,7 +62,7 @@ def _needs_session(patch):
 
 @mutation("reserved-entry-expires", "Timers ignore reservations.", rule=NEVER_FAILS, suites=CALM)
 def _not_parked(patch):
-    patch.setattr(Attempts, "postpones", lambda *_: False)
+    patch.setattr(Participant, "park_if_reserved", lambda *_: False)
 
 
 @mutation(
@@ -72,7 +72,7 @@ def _not_parked(patch):
     suites=EXPIRED,
 )
 def _cleanup_ignores(patch):
-    patch.setattr(Reservations, "touch", lambda *_: False)
+    patch.setattr(Reservations, "is_reserved", lambda *_: False)
     patch.setattr(Reservations, "has_session", lambda *_: False)
 
 
@@ -83,7 +83,7 @@ def _cleanup_ignores(patch):
     suites=CALM,
 )
 def _unparked_late(patch):
-    finish, unpark = Attempts.finish, Attempts._unpark
+    finish, unpark = Participant.finish, Participant._unpark
 
     def finishing(self, slot, attempt, commits):
         answer = finish(self, slot, attempt, commits)
@@ -91,15 +91,15 @@ def _unparked_late(patch):
             unpark(self, slot, attempt)
         return answer
 
-    patch.setattr(Attempts, "_unpark", lambda *_: None)
-    patch.setattr(Attempts, "finish", finishing)
+    patch.setattr(Participant, "_unpark", lambda *_: None)
+    patch.setattr(Participant, "finish", finishing)
 
 
 @mutation("timers-stay-parked", "FINISH leaves its parked timers.", rule=TIDY, suites=CALM)
 def _never_unparked(patch):
-    patch.setattr(Attempts, "_unpark", lambda *_: None)
+    patch.setattr(Participant, "_unpark", lambda *_: None)
 
 
 @mutation("decisions-stay", "FORGET removes no decision.", rule=TIDY, suites=CALM)
 def _never_forgotten(patch):
-    patch.setattr(Attempts, "_forget", lambda *_: (Code.OK, b""))
+    patch.setattr(Participant, "_forget", lambda *_: (Code.OK, b""))

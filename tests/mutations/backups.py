@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.primitives.host.across.attempts import Attempts
-from quorate.primitives.host.across.pauses import Pauses
+from quorate.primitives.host.two_phase.participant import Participant
+from quorate.primitives.host.two_phase.pauses import Pauses
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.shards.engine.snapshots import backups
 from quorate.shards.node.offline import reservations
@@ -20,7 +20,7 @@ def _backup_without_a_cut(patch: Patch) -> None:
 
 @mutation("commit-during-a-pause", "Transactions commit while cursors open.", rule=RULE, suites=SUITES)
 def _commit_during_a_pause(patch: Patch) -> None:
-    patch.setattr(Attempts, "is_paused", lambda self, command: False)
+    patch.setattr(Participant, "is_paused", lambda self, command: False)
 
 
 @mutation("expired-pause-confirmed", "A group confirms a pause that has expired.", rule=RULE, suites=SUITES)

@@ -20,14 +20,14 @@ def check_finishes(engine: Engine) -> None:
     """Raises InvariantViolation if a FINISH has failed. A restart forgets that, so check after each round."""
     for group, driver in engine.groups.items():
         applier = driver.applying.opened
-        if applier is not None and applier.across.broken:
+        if applier is not None and applier.two_phase.broken:
             raise InvariantViolation(f"group {group}: the FINISH of a committed transaction has failed")
 
 
 def has_attempts(engine: Engine) -> bool:
     """Whether a replica has a reservation or a decision, or a request that waits for one."""
     return any(
-        driver.applier.reserved or driver.applier.across.decisions or driver.applying.conflicts.lines
+        driver.applier.reserved or driver.applier.two_phase.decisions or driver.applying.conflicts.lines
         for driver in engine.groups.values()
     )
 

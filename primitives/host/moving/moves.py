@@ -39,7 +39,6 @@ from collections.abc import Container, Iterator
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.host.across.attempts import Attempts
 from quorate.primitives.host.catalog import NAMES, decode_found, listed_row
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.history import Histories
@@ -72,6 +71,7 @@ from quorate.primitives.host.sessions import (
 )
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.host.tables import Rows, Sink, Tables
+from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_RESERVATIONS
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
 from quorate.primitives.wire.position import REVISION_GAP
@@ -117,7 +117,6 @@ class Moves:
     """Applies the steps by which slots move into or out of this group."""
 
     __slots__ = (
-        "_across",
         "_arrived",
         "_claims",
         "_context",
@@ -130,6 +129,7 @@ class Moves:
         "_slots",
         "_staged",
         "_tables",
+        "_two_phase",
         "ending",
     )
 
@@ -144,9 +144,9 @@ class Moves:
         histories: Histories,
         context: HostContext,
         arrived: list[SessionInfo],
-        across: Attempts,
+        two_phase: Participant,
     ) -> None:
-        self._across: Final = across
+        self._two_phase: Final = two_phase
         self._rows: Final = rows
         self._tables: Final = tables
         self._slots: Final = slots
@@ -315,7 +315,7 @@ class Moves:
             slots.add(slot, epoch, times[slot] - context.group_time_ms, since)
             self._list_names(slot)
         if level >= LEVEL_OF_RESERVATIONS:
-            self._across.arrived(incoming.slots)
+            self._two_phase.arrived(incoming.slots)
         for key, row in inherited:  # Each arriving session needs a new revision as its session number.
             context.revision += 1  # type: ignore[assignment]  # avoids a call of Revision
             self._inherit(row, U64.unpack(key[-U64.size :])[0] in ended)
@@ -415,7 +415,7 @@ class Moves:
                 listed.delete(name)
             self._staged.drop_prefix(U16.pack(slot))
         self._sessions.leave(present.slots, record.number)
-        self._across.left(present.slots)
+        self._two_phase.left(present.slots)
         self._slots.release(record.move)
         self._slots.version += 1
         self._exports[:] = [export for export in self._exports if export.move != record.move]

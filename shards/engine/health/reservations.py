@@ -28,7 +28,7 @@ def stuck_reservations(
         applier = driver.applying.opened
         if applier is None or shard_map is None or not driver.leads:
             continue
-        for slot, reserved in applier.across.reservations.slots.items():
+        for slot, reserved in applier.two_phase.reservations.slots.items():
             if applier.slots.is_frozen(slot):  # It waits for its move, which has its own finding.
                 continue
             moved = applier.slots.moved.get(slot)

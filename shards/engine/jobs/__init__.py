@@ -4,7 +4,7 @@
 - ``member_changes.py``, ``member_steps.py``: the members of each group
 - ``moves.py``, ``outgoing_moves.py``: slots that move to other groups
 - ``lookups.py``, ``deletions.py``: partitions that open, and primitives that are deleted
-- ``attempts.py``: what transactions across groups leave behind
+- ``transaction_resolver.py``: what transactions across groups leave behind
 - ``state_hashes.py``, ``hash_scheduler.py``, ``replica_comparisons.py``, ``machine_digests.py``: compare
   replicas
 - ``level_checks.py``: confirms the cluster's feature level before a replica refuses a command for it

@@ -97,7 +97,7 @@ def decode_state_end(value: bytes) -> tuple[int, bytes]:
 
 def needs_cut(driver: GroupDriver) -> bool:
     """Returns whether a group's applied state may have a part of a transaction across groups."""
-    return driver.applier.across.was_used
+    return driver.applier.two_phase.was_used
 
 
 class _Transfer:

@@ -460,7 +460,7 @@ class Survivor:
             applier.apply(encode_entry(applier.log_time_ms, records))
         else:
             self._committed.update(committed_in(applier))
-            if applier.reserved or applier.across.pauses.is_paused:
+            if applier.reserved or applier.two_phase.pauses.is_paused:
                 self._unsettled.add(group)
             if group in self._older:
                 keep_only(applier, self._older[group], flush)

@@ -19,12 +19,12 @@ from quorate.shards.node.offline.ownership import apply_whole
 
 def committed_in(applier: Applier) -> set[bytes]:
     """Returns the ids of the attempts for which a group has decision rows."""
-    return {attempt for decided in applier.across.decisions.values() for attempt in decided}
+    return {attempt for decided in applier.two_phase.decisions.values() for attempt in decided}
 
 
 def settle(applier: Applier, committed: Container[bytes]) -> None:
     """Ends all reservations and pauses of a group. Raises :class:`StoreDamaged`."""
-    records = [node_record(NodeOp.RESUME, [token]) for token in applier.across.pauses.tokens]
+    records = [node_record(NodeOp.RESUME, [token]) for token in applier.two_phase.pauses.tokens]
     records += [
         node_record(NodeOp.FINISH_ALL, [slot, attempt in committed], attempt)
         for slot in sorted(applier.reserved)

@@ -238,7 +238,7 @@ class Applying:
     @property
     def has_attempts(self) -> bool:
         """Whether the timer of a slot with transactions across groups has ticked."""
-        return self.opened is not None and bool(self.opened.across.due)
+        return self.opened is not None and bool(self.opened.two_phase.due)
 
     @property
     def has_comparisons(self) -> bool:
@@ -356,8 +356,8 @@ class Applying:
             proposed = None
         undelivered, before = self.undelivered, self.applier.revision
         origins: Sequence[Origin] = ()
-        across = self.applier.across
-        broken = across.broken
+        two_phase = self.applier.two_phase
+        broken = two_phase.broken
         try:
             applied = self.applier.apply(entry.data, None if proposed is None else proposed.records)
         except BadRecord as error:
@@ -379,7 +379,7 @@ class Applying:
                     self.waiters.add_deferred(self.applier.session_table.registration(record), record, origin)
                 if type(record) is not Command:
                     self._applied_own(record, answer, now_ms)
-        if across.broken != broken:
+        if two_phase.broken != broken:
             outbox.alarm(
                 f"group {self._group}: a committed transaction's steps failed in entry {entry.index}"
             )

@@ -1,4 +1,4 @@
-"""Requests that wait at the leader for reserved data; see ``primitives/host/across/``.
+"""Requests that wait at the leader for reserved data; see ``primitives/host/two_phase/``.
 
 Safety does not depend on the waiting commands: a replica answers OUT_OF_ORDER to a command that meets a
 reservation, and clients of all releases then send it again. Waiting here saves those retries, and is fair:
@@ -23,9 +23,9 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.across.reservations import Owners, Scope, whole
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.two_phase.reservations import Owners, Scope, whole
 from quorate.primitives.replicated.machine import ALL_KEYS
 from quorate.primitives.wire.attempt_records import FINISH, NodeOp, split_attempts
 from quorate.primitives.wire.records import (
@@ -70,7 +70,7 @@ class Request:
         self.scope: Scope = (
             whole((asked.slot, asked.primitive, asked.partition))
             if isinstance(asked, Delete)
-            else applier.across.reservations.scope(asked)
+            else applier.two_phase.reservations.scope(asked)
         )
         if isinstance(asked, (Command, CommandBatch)):
             self.session, self.is_prepare = asked.session_id, _is_prepare(asked)
@@ -98,7 +98,7 @@ def unparks_timers(applier: Applier, record: Record) -> bool:
         return False
     attempts: list[bytes] = [record.args[1]] if record.op == NodeOp.FINISH else split_attempts(record.body)
     for attempt in attempts:
-        reservation = applier.across.reservations.get(record.args[0], attempt)
+        reservation = applier.two_phase.reservations.get(record.args[0], attempt)
         if reservation is not None and reservation.may_have_parked:
             return True
     return False
@@ -124,7 +124,7 @@ class _Line:
         self.finishing: set[bytes] = set()
         """The attempts whose FINISH is queued or logged, so that later commands will not meet them."""
 
-    def lets_pass(self, applier: Applier, request: Request) -> bool:
+    def pass_or_enqueue(self, applier: Applier, request: Request) -> bool:
         """Returns True if the request may go on now. Otherwise puts it at the end of the line."""
         if request.session and request.is_retry(applier):
             return True
@@ -146,7 +146,7 @@ class _Line:
             isinstance(asked, Command)
             and request.session not in self.sessions
             and not self.expected.find(scope)
-            and not applier.across.reservations.owner(request.slot, scope)
+            and not applier.two_phase.reservations.owner(request.slot, scope)
             and self._may_propose(applier, request)
             and values.is_outdated(asked)
         ):
@@ -171,24 +171,24 @@ class _Line:
         return waiting
 
     def _conflicts(self, applier: Applier, request: Request) -> bool:
-        across, slot, scope, asked = applier.across, request.slot, request.scope, request.asked
+        two_phase, slot, scope, asked = applier.two_phase, request.slot, request.scope, request.asked
         if slot not in applier.slots.epochs:
             return False  # It has moved, and the request will be refused.
-        if across.reservations.owner(slot, scope) and not self._follows_finish(applier, request):
+        if two_phase.reservations.owner(slot, scope) and not self._follows_finish(applier, request):
             return True
         if isinstance(asked, Query):
             return False
-        if self.expected.find(scope) or (isinstance(asked, Command) and across.is_paused(asked)):
+        if self.expected.find(scope) or (isinstance(asked, Command) and two_phase.is_paused(asked)):
             return True
         if not request.is_prepare:
             return False
-        if (slot in across.wanted or self.wanted.find(scope)) and not across.overdue(slot):
+        if (slot in two_phase.wanted or self.wanted.find(scope)) and not two_phase.overdue(slot):
             return True
         return not self._may_propose(applier, request)
 
     def _follows_finish(self, applier: Applier, request: Request) -> bool:
         """Whether all reservations in a command's way end earlier in the log, and no timer waits for them."""
-        asked, slot, reservations = request.asked, request.slot, applier.across.reservations
+        asked, slot, reservations = request.asked, request.slot, applier.two_phase.reservations
         if not self.finishing or not isinstance(asked, (Command, CommandBatch)):
             return False
         if self.expected.find(request.scope):
@@ -207,7 +207,7 @@ class _Line:
         """Whether a PREPARE is not yet on its way, and its session may have another reservation."""
         if (request.session, request.sequence) in self.proposed:
             return False
-        reserved = applier.across.reservations.slots.get(request.slot)
+        reserved = applier.two_phase.reservations.slots.get(request.slot)
         held = {} if reserved is None else reserved.held
         if len(held) + len(self.proposed) < RESERVATIONS_A_SESSION_MAX:
             return True
@@ -227,13 +227,13 @@ class Conflicts:
         """The slots in which a waiting request may be able to go on."""
         self._bytes = 0
 
-    def admits(self, applier: Applier, request: Request, outbox: Outbox) -> bool:
+    def admit_or_enqueue(self, applier: Applier, request: Request, outbox: Outbox) -> bool:
         """Returns True if the caller must propose or answer the request now. Otherwise it waits."""
         slot = request.slot
         line = self.lines.get(slot) or _Line()
         if request.session in line.sessions and request.sequence <= line.sessions[request.session]:
             self._replace(line, request, outbox)
-        passes = line.lets_pass(applier, request)
+        passes = line.pass_or_enqueue(applier, request)
         if not passes:
             request.since_us = outbox.counts.round_us
             self._bytes += request.size
@@ -298,7 +298,7 @@ class Conflicts:
 
     def note_finish(self, applier: Applier, finish: Query) -> None:
         """Notes that a client's FINISH is queued for the log."""
-        slot, reservations = finish.slot, applier.across.reservations
+        slot, reservations = finish.slot, applier.two_phase.reservations
         line = self.lines.get(slot)
         if line is not None and FINISH.permits(finish.args, b""):
             line.finishing.add(finish.args[0])
@@ -325,7 +325,7 @@ class Conflicts:
                 if request.is_prepare and not with_prepares:
                     passes = line.pass_if_outdated(applier, request, values)
                 else:
-                    passes = line.lets_pass(applier, request)
+                    passes = line.pass_or_enqueue(applier, request)
                 if passes:
                     self._bytes -= request.size
                     if request.is_prepare and outbox.counts.round_us - request.since_us > STALE_US:

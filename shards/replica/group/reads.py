@@ -181,7 +181,7 @@ class Reads:
         if query.read or query.slot not in applier.reserved:
             return False
         request = Request(applier, origin, encode_query(query), query)
-        return not self._applying.conflicts.admits(applier, request, outbox)
+        return not self._applying.conflicts.admit_or_enqueue(applier, request, outbox)
 
     def _serve_follower_reads(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
         reads, applier, leads = self.follower, self._applier, self._leadership.leads

@@ -15,7 +15,7 @@ from quorate.ops.backups import cuts, restoring, saving
 from quorate.ops.backups.streaming import stream_backup
 from quorate.ops.cli.common import administer
 from quorate.ops.commands.cluster.changes import until_slots_rest
-from quorate.primitives.host.across.attempts import TICK_MS
+from quorate.primitives.host.two_phase.participant import TICK_MS
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.snapshots.backups import TRANSFERS_MAX
 from quorate.shards.node.offline.restoring import Wishes

@@ -8,10 +8,10 @@ from itertools import count
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.across.attempts import TICK_MS
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.layout import HOST_ID, HostTable
 from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.host.two_phase.participant import TICK_MS
 from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, node_record
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
@@ -118,7 +118,7 @@ def test_a_resolved_attempt_cannot_commit_and_a_committed_one_stays_so():
     stage.group.reload()
     assert stage.node(NodeOp.RESOLVE, second, EPOCH, refusal.revision).code == Code.OK
     stage.node(NodeOp.FORGET, body=second)
-    assert (stage.leftovers(), stage.group.applier.across.decisions) == ([], {})
+    assert (stage.leftovers(), stage.group.applier.two_phase.decisions) == ([], {})
 
 
 @pytest.mark.parametrize("commits", [True, False])

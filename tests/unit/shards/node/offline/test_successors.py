@@ -20,7 +20,7 @@ from quorate.primitives.wire.attempt_records import PAUSE_MS_MAX
 from quorate.router.session.calls import Call
 from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.slots import slot_of_name
-from quorate.shards.engine.jobs.attempts import AttemptEndings
+from quorate.shards.engine.jobs.transaction_resolver import TransactionResolver
 from quorate.shards.node.offline.restoring import Wishes
 from tests.helpers import devprocess
 from tests.helpers.replicas import configs, members
@@ -113,7 +113,7 @@ async def names_in(client: quorate.Client, group: int) -> list[str]:
 async def test_reservations_follow_their_decisions_and_no_pause_remains(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(AttemptEndings, "take", lambda _, driver: driver.applier.across.due.clear())
+    monkeypatch.setattr(TransactionResolver, "take", lambda _, driver: driver.applier.two_phase.due.clear())
     site = Site(tmp_path, groups=2)
     async with site.client() as client:
         (a, c, *_), (b, d, *_) = await names_in(client, 1), await names_in(client, 2)

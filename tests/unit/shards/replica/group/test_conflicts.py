@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.across.attempts import DEADLINE_MS
 from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.two_phase.participant import DEADLINE_MS
 from quorate.primitives.wire.attempt_records import attempt_id
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID
@@ -45,7 +45,7 @@ class Leader(Stage):
         data = self.group.record(who, *call, type=Type.CATALOG if prepares else part.type, **rest)
         request = Request(self.group.applier, Origin(1, 1, self.count), data, decode_command(data))
         self.count += 1
-        return self.conflicts.admits(self.group.applier, request, self.outbox)
+        return self.conflicts.admit_or_enqueue(self.group.applier, request, self.outbox)
 
     def queue_finish(self, number=1):
         args = [attempt_id(self.alice.id, number), True, 0, 0]
@@ -132,7 +132,9 @@ def test_a_read_waits_until_finish_is_applied():
     leader = Leader()
     get, applier = leader.part("map", "GET", K), leader.group.applier
     query = Query(SLOT, EPOCH, leader.ids[get.type], 0, get.type, get.op, 0, 0, get.args, b"")
-    assert not leader.conflicts.admits(applier, Request(applier, Origin(1, 1, 0), b"", query), leader.outbox)
+    assert not leader.conflicts.admit_or_enqueue(
+        applier, Request(applier, Origin(1, 1, 0), b"", query), leader.outbox
+    )
     leader.queue_finish()
     assert leader.next_entry() == []
 

@@ -1,6 +1,6 @@
 """Ends the attempts of transactions across groups: resolves overdue reservations, and forgets decisions.
 
-A replicated timer reports each slot with such work once a second (``primitives/host/across/``). Every record
+A replicated timer reports each slot with such work once a second (``primitives/host/two_phase/``). Every record
 may be repeated, so a request that fails just waits for the next report.
 """
 
@@ -33,8 +33,8 @@ class _Sweep:
         self.unanswered = unanswered
 
 
-class AttemptEndings:
-    """Does that for the groups that this node leads."""
+class TransactionResolver:
+    """Resolves overdue transactions, and forgets finished ones, in the groups that this node leads."""
 
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._cluster: Final = context.cluster
@@ -45,14 +45,14 @@ class AttemptEndings:
 
     def take(self, driver: GroupDriver) -> None:
         """Handles the slots that the group has reported, if this node leads it."""
-        across = driver.applier.across
-        due = list(across.due) if driver.leads else []
-        across.due.clear()
+        two_phase = driver.applier.two_phase
+        due = list(two_phase.due) if driver.leads else []
+        two_phase.due.clear()
         for slot in due:
-            for attempt, reservation in across.overdue(slot):
+            for attempt, reservation in two_phase.overdue(slot):
                 args = [reservation.decider, attempt, *reservation.ticket]
                 self._send(NodeOp.RESOLVE, args, then=partial(self._resolved, slot, attempt))
-            self._sweep(slot, dict(islice(across.decisions.get(slot, {}).items(), DECISIONS_A_TICK_MAX)))
+            self._sweep(slot, dict(islice(two_phase.decisions.get(slot, {}).items(), DECISIONS_A_TICK_MAX)))
 
     def _resolved(self, slot: int, attempt: bytes, code: int) -> None:
         if code in (Code.OK, Code.CONDITION):

@@ -98,7 +98,7 @@ class ReservedSlot:
 
 
 class Reservations:
-    """A group's reservations in memory. ``attempts.py`` keeps their rows."""
+    """A group's reservations in memory. ``participant.py`` keeps their rows."""
 
     __slots__ = ("_instances", "_sessions", "slots")
 
@@ -128,7 +128,7 @@ class Reservations:
         """Returns the id of an attempt that has reserved data in ``scope``; empty if there is none."""
         return self.slots[slot].owners.find(scope) if slot in self.slots else b""
 
-    def touch(self, target: Target) -> bool:
+    def is_reserved(self, target: Target) -> bool:
         """Whether anything in that partition is reserved."""
         return target[0] in self.slots and bool(self.owner(target[0], whole(target)))
 

@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.host.across.pauses import Pauses
-from quorate.primitives.host.across.reservations import Reservation, Reservations
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import WAITER, HostContext, SeenSessions
 from quorate.primitives.host.execution import CLOSING_TEXT, Execution
@@ -18,6 +16,8 @@ from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import BufferedTable, Tables
 from quorate.primitives.host.transactions import Transactions, steps_of
+from quorate.primitives.host.two_phase.pauses import Pauses
+from quorate.primitives.host.two_phase.reservations import Reservation, Reservations
 from quorate.primitives.levels import LEVEL_OF_FULL_DURATIONS
 from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION
 from quorate.primitives.replicated.machine import ALL_KEYS, NO_KEY, OK, Result
@@ -61,7 +61,7 @@ _BROKEN: Final = b"the transaction was committed, but its steps failed in one sl
 _NO_RESULTS: Final = b"the transaction took effect, but its results were lost with the session's lease"
 
 
-class Attempts:
+class Participant:
     """A group's part in transactions across groups."""
 
     __slots__ = (
@@ -213,7 +213,7 @@ class Attempts:
             if at_ms <= self._context.group_time_ms:
                 del self.wanted[slot]
 
-    def postpones(self, instance: Instance | None, handle: bytes, payload: bytes) -> bool:
+    def park_if_reserved(self, instance: Instance | None, handle: bytes, payload: bytes) -> bool:
         """Sets a due timer aside if it would touch reserved data. ``instance`` is None for a host's timer."""
         if instance is not None:
             address, key = instance.target, instance.machine.timer_key(payload)

@@ -20,7 +20,7 @@ the same order, so waits form no cycle. FINISH has no sequence number, because i
 commands of its own session.
 
 A timer ticks in each slot that has reservations or decisions, and its leader then does what a dead client has
-left undone (``shards/engine/jobs/attempts.py``). Safety depends on no clock and on no leader's memory. All
+left undone (``shards/engine/jobs/transaction_resolver.py``). Safety depends on no clock and on no leader's memory. All
 rows are under their slot, and move with it.
 
 An abort leaves no row. An attempt has a *ticket*: the deciding slot's epoch, and a revision that the client
@@ -32,6 +32,6 @@ the level and the live sessions that PREPARE saw. Timers of reserved data are pa
 session waits. Only durations count from FINISH (``View.effect_ms``), since a later deadline fails no step.
 
 - ``reservations.py``: what is reserved, and what a request touches
-- ``attempts.py``: applies the records above
+- ``participant.py``: applies the records above
 - ``pauses.py``: stops decisions for a backup
 """
