@@ -76,6 +76,9 @@ class NodeOp:
     RESUME: Final = 6
 
 
+FINISHES: Final = (NodeOp.FINISH, NodeOp.FINISH_ALL)
+_OF_A_SLOT: Final = (*FINISHES, NodeOp.RESOLVE, NodeOp.FORGET)
+
 NODE_OPERATIONS: Final[dict[int, Operation]] = {
     NodeOp.FINISH: Operation("FINISH", _SLOT, *FINISH.arguments),
     NodeOp.FINISH_ALL: Operation("FINISH_ALL", _SLOT, _COMMITS, body=Body.VALUE),
@@ -84,6 +87,13 @@ NODE_OPERATIONS: Final[dict[int, Operation]] = {
     NodeOp.PAUSE: Operation("PAUSE", _BACKUP, Number("ms", 1, PAUSE_MS_MAX)),
     NodeOp.RESUME: Operation("RESUME", _BACKUP),
 }
+
+
+class Ticket(NamedTuple):
+    """What the client knew of the deciding slot when an attempt began."""
+
+    epoch: int
+    revision: int
 
 
 class Share(NamedTuple):
@@ -109,6 +119,14 @@ def session_of_attempt(attempt: bytes) -> bytes:
 def split_attempts(body: bytes) -> list[bytes]:
     """Splits a record's body into attempt ids."""
     return [body[at : at + _ID_BYTES] for at in range(0, len(body), _ID_BYTES)]
+
+
+def slot_of(record: Internal) -> int | None:
+    """Returns the slot whose attempts a record concerns; None for other records, which may be malformed."""
+    if record.type != Type.CATALOG or record.op not in _OF_A_SLOT or not record.args:
+        return None
+    slot = record.args[0]
+    return slot if type(slot) is int else None
 
 
 def node_record(op: int, args: list[Any], body: bytes = b"") -> bytes:

@@ -16,12 +16,13 @@ The transaction takes effect at COMMIT. All its other data are reserved at that 
 or linearizable read touches reserved data. So the history is strictly serializable.
 
 Requests that conflict wait at the leader (``shards/replica/group/conflicts.py``). All clients take slots in
-the same order, so waits form no cycle. FINISH has no sequence number, because it must pass the waiting
-commands of its own session.
+the same order, so waits form no cycle. The exception is a lock that shares a slot with other data by chance,
+since locks go last; the deadline ends such a cycle. FINISH has no sequence number, because it must pass the
+waiting commands of its own session.
 
 A timer ticks in each slot that has reservations or decisions, and its leader then does what a dead client has
-left undone (``shards/engine/jobs/transaction_resolver.py``). Safety depends on no clock and on no leader's memory. All
-rows are under their slot, and move with it.
+left undone (``shards/engine/jobs/transaction_resolver.py``). Safety depends on no clock and on no leader's
+memory. All rows are under their slot, and move with it.
 
 An abort leaves no row. An attempt has a *ticket*: the deciding slot's epoch, and a revision that the client
 has seen in its group. RESOLVE raises the slot's *floor* to that revision. COMMIT needs the present epoch and
@@ -33,5 +34,6 @@ session waits. Only durations count from FINISH (``View.effect_ms``), since a la
 
 - ``reservations.py``: what is reserved, and what a request touches
 - ``participant.py``: applies the records above
+- ``prepared_row.py``: the stored form of a reservation
 - ``pauses.py``: stops decisions for a backup
 """

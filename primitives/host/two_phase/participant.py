@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -17,6 +16,7 @@ from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import BufferedTable, Tables
 from quorate.primitives.host.transactions import Transactions, steps_of
 from quorate.primitives.host.two_phase.pauses import Pauses
+from quorate.primitives.host.two_phase.prepared_row import PreparedRow, decode_prepared, encode_prepared
 from quorate.primitives.host.two_phase.reservations import Reservation, Reservations
 from quorate.primitives.levels import LEVEL_OF_FULL_DURATIONS
 from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION
@@ -26,6 +26,7 @@ from quorate.primitives.wire.attempt_records import (
     NODE_OPERATIONS,
     PREPARE,
     NodeOp,
+    Ticket,
     attempt_id,
     session_of_attempt,
     split_attempts,
@@ -49,9 +50,6 @@ DEADLINE_MS: Final = 2500
 RETRY_MS: Final = 20
 """How soon a cleanup tries again that has found a reservation."""
 
-_ROW: Final = struct.Struct(">QQQBHIQII")
-"""The head of a reservation's row: session, sequence, log time, level, deciding slot, ticket, and the counts
-of the live and the ended sessions that its steps saw. Their numbers follow, and then the steps."""
 _FLOOR: Final = b"f"
 _TICKS: Final = b"t"
 """Whether the slot's timer is armed. The row stays, so that ``was_used`` follows the slot to other groups."""
@@ -132,7 +130,7 @@ class Participant:
         decided = self._instances.slot_table(slot, HostTable.DECISION).scan()
         self.decisions[slot] = {key: [one[0] for one in U16.iter_unpack(row)] for key, row in decided}
         for attempt, row in self._instances.slot_table(slot, HostTable.RESERVATION).scan():
-            self._reserve(slot, attempt, row, _stored_steps(row)).may_have_parked = True
+            self._reserve(slot, attempt, decode_prepared(row)).may_have_parked = True
 
     def arrived(self, slots: Iterable[int]) -> None:
         """Takes over the attempts in slots that have moved here."""
@@ -266,14 +264,20 @@ class Participant:
         context.seen = None
         if code == Code.OK:
             _, epoch, revision, decider = command.args
-            when = context.log_time_ms, context.level
-            counts = len(seen.alive), len(seen.ended)
-            head = _ROW.pack(session, sequence, *when, decider, epoch, revision, *counts)
-            numbers = [U64.pack(number) for number in [*seen.alive, *seen.ended]]
-            row = b"".join([head, *numbers, command.body])
+            row = PreparedRow(
+                session=session,
+                sequence=sequence,
+                prepared_ms=context.log_time_ms,
+                level=context.level,
+                decider=decider,
+                ticket=Ticket(epoch, revision),
+                alive=list(seen.alive),
+                ended=seen.ended,
+                steps=command.body,
+            )
             self._tables.begin()
-            self._instances.slot_table(slot, HostTable.RESERVATION).put(attempt, row)
-            self._reserve(slot, attempt, row, command.body)
+            self._instances.slot_table(slot, HostTable.RESERVATION).put(attempt, encode_prepared(row))
+            self._reserve(slot, attempt, row)
             self._start_ticks(slot)
         return code, answer
 
@@ -284,11 +288,10 @@ class Participant:
         context.rollback()
         return (Code.SESSION_CLOSING, CLOSING_TEXT) if context.holds_closing else OK
 
-    def _reserve(self, slot: int, attempt: bytes, row: bytes, steps: bytes) -> Reservation:
-        session, _, at_ms, _, decider, epoch, revision, _, _ = _ROW.unpack_from(row)
-        scope = self.reservations.of_steps(slot, steps_of(CatalogOp.PREPARE, steps))
+    def _reserve(self, slot: int, attempt: bytes, row: PreparedRow) -> Reservation:
+        scope = self.reservations.of_steps(slot, steps_of(CatalogOp.PREPARE, row.steps))
         made = Reservation(
-            scope, session=session, prepared_ms=at_ms, decider=decider, ticket=(epoch, revision)
+            scope, session=row.session, prepared_ms=row.prepared_ms, decider=row.decider, ticket=row.ticket
         )
         self.reservations.add(slot, attempt, made)
         return made
@@ -296,7 +299,8 @@ class Participant:
     def _commit(self, catalog: Instance, session: int, command: Command, attempt: bytes) -> tuple[int, bytes]:
         slot, args = command.slot, command.args
         others: list[int] = args[len(COMMIT.arguments) :]
-        if others and (args[1] != command.epoch or args[2] <= self._floor(slot)):
+        ticket = Ticket(args[1], args[2])
+        if others and (ticket.epoch != command.epoch or ticket.revision <= self._floor(slot)):
             return Code.WITHDRAWN, self._answer((Code.WITHDRAWN, b""))
         code, answer = self._transactions.apply(catalog, session, command)
         if code == Code.OK and others:
@@ -329,19 +333,25 @@ class Participant:
         if op == NodeOp.FINISH:
             return self.finish(slot, args[1], args[2]) or self._stored_results(args)
         if op == NodeOp.RESOLVE:
-            return self._answer(self._resolve(slot, args[1], args[2], args[3]))
+            return self._answer(self._resolve(slot, args[1], Ticket(args[2], args[3])))
         if op == NodeOp.FORGET:
             return self._answer(self._forget(slot, split_attempts(record.body)))
-        for attempt in split_attempts(record.body):
-            if self.finish(slot, attempt, args[1]):  # Each may grant something, so each needs a revision.
-                context.revision = Revision(context.revision + 1)
-        return self._answer(OK)
+        if op == NodeOp.FINISH_ALL:
+            return self._answer(self._finish_all(slot, split_attempts(record.body), args[1]))
+        raise InvariantViolation(f"nothing applies the record {NODE_OPERATIONS[op].name}")
 
-    def _resolve(self, slot: int, attempt: bytes, epoch: int, revision: int) -> Result:
+    def _finish_all(self, slot: int, attempts: list[bytes], commits: bool) -> Result:
+        for attempt in attempts:
+            if self.finish(slot, attempt, commits):  # Each may grant something, so each needs a revision.
+                self._context.revision = Revision(self._context.revision + 1)
+        return OK
+
+    def _resolve(self, slot: int, attempt: bytes, ticket: Ticket) -> Result:
         if attempt in self.decisions.get(slot, {}):
             return OK
-        floor = min(revision, self._context.revision)  # A false ticket must not forbid all later attempts.
-        if epoch == self._slots.epochs[slot] and floor > self._floor(slot):
+        # A false ticket must not forbid all later attempts.
+        floor = min(ticket.revision, self._context.revision)
+        if ticket.epoch == self._slots.epochs[slot] and floor > self._floor(slot):
             self._instances.slot_table(slot, HostTable.ATTEMPTS).put(_FLOOR, U64.pack(floor))
         return CONDITION
 
@@ -366,36 +376,35 @@ class Participant:
         row, catalog = rows.get(attempt), self._instances.find((slot, CATALOG_ID, 0))
         if row is None or catalog is None:
             raise InvariantViolation(f"a reservation in slot {slot} has no row")
+        if slot not in self.decisions:
+            raise InvariantViolation(f"slot {slot} has a reservation, but no timer that would resolve it")
         self._context.begin(catalog, 0, 0)
         rows.delete(attempt)
         self.reservations.remove(slot, attempt)
         if reservation.may_have_parked:  # First, so that a step can disarm the expiry of what it replaces.
             self._unpark(slot, attempt)
-        answer = self._replay(catalog, row) if commits else self._answer(OK)
+        answer = self._replay(catalog, decode_prepared(row)) if commits else self._answer(OK)
         marks = self._instances.slot_table(slot, HostTable.MARK)
         for address, _ in reservation.scope:
             if marks.get(address) is not None:  # Its deletion may have waited only for this.
                 self._context.draining.append(target_of(address))
         return answer
 
-    def _replay(self, catalog: Instance, row: bytes) -> bytes:
+    def _replay(self, catalog: Instance, row: PreparedRow) -> bytes:
         context, slot = self._context, catalog.key[0]
-        session, sequence, at_ms, level, _, _, _, alive, ended = _ROW.unpack_from(row)
         seen = context.seen = SeenSessions(is_replay=True)
-        if alive or ended:
-            numbers = struct.unpack_from(f">{alive + ended}Q", row, _ROW.size)
-            seen.alive, seen.ended = dict.fromkeys(numbers[:alive]), list(numbers[alive:])
+        seen.alive, seen.ended = dict.fromkeys(row.alive), row.ended
         now_ms, level_now = context.log_time_ms, context.level
-        context.log_time_ms, context.level = at_ms, level
-        context.reserved_ms = now_ms - at_ms if level >= LEVEL_OF_FULL_DURATIONS else 0
+        context.log_time_ms, context.level = row.prepared_ms, row.level
+        context.reserved_ms = now_ms - row.prepared_ms if row.level >= LEVEL_OF_FULL_DURATIONS else 0
         run: Any = self._transactions.run
-        steps = catalog, CatalogOp.FINISH, _stored_steps(row)
-        code, answer = self._execution.execute(catalog, session, sequence, run, *steps)
+        steps = catalog, CatalogOp.FINISH, row.steps
+        code, answer = self._execution.execute(catalog, row.session, row.sequence, run, *steps)
         context.log_time_ms, context.level, context.seen, context.reserved_ms = now_ms, level_now, None, 0
         if code != Code.OK:
             self.broken += 1
             answer = self._answer((Code.MACHINE_FAILED, _BROKEN))
-        self._store_results(catalog, session, sequence, answer)
+        self._store_results(catalog, row.session, row.sequence, answer)
         if context.resolved:
             replies = list(context.resolved)
             self._execution.settle()
@@ -445,8 +454,3 @@ class Participant:
             if is_result and target is not None and target[1] == CATALOG_ID:
                 return answer
         return self._answer((Code.SESSION_LOST, _NO_RESULTS))
-
-
-def _stored_steps(row: bytes) -> bytes:
-    alive, ended = _ROW.unpack_from(row)[-2:]
-    return row[_ROW.size + U64.size * (alive + ended) :]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.instances import Instances
@@ -11,6 +12,7 @@ from quorate.primitives.host.layout import ATTENDED, TARGET
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.replicated.machine import ALL_KEYS
+from quorate.primitives.wire.attempt_records import Ticket
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import BadRecord, Command, CommandBatch, Query, SessionOp, Type
 from quorate.primitives.wire.transaction_records import Part, PartKind, target_of
@@ -72,9 +74,7 @@ class Reservation:
 
     __slots__ = ("decider", "may_have_parked", "prepared_ms", "scope", "session", "ticket")
 
-    def __init__(
-        self, scope: Scope, *, session: int, prepared_ms: int, decider: int, ticket: tuple[int, int]
-    ) -> None:
+    def __init__(self, scope: Scope, *, session: int, prepared_ms: int, decider: int, ticket: Ticket) -> None:
         self.scope: Final = scope
         self.session: Final = session
         """The session's number in the slot."""
@@ -112,6 +112,8 @@ class Reservations:
         if slot not in self.slots:
             self.slots[slot] = ReservedSlot()
         reserved = self.slots[slot]
+        if reserved.owners.find(reservation.scope) not in (b"", attempt):
+            raise InvariantViolation(f"two attempts reserve the same data in slot {slot}")
         reserved.held[attempt] = reservation
         reserved.owners.add(reservation.scope, attempt)
 

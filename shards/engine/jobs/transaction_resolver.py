@@ -1,7 +1,7 @@
 """Ends the attempts of transactions across groups: resolves overdue reservations, and forgets decisions.
 
-A replicated timer reports each slot with such work once a second (``primitives/host/two_phase/``). Every record
-may be repeated, so a request that fails just waits for the next report.
+A replicated timer reports each slot with such work once a second (``primitives/host/two_phase/``). Every
+record may be repeated, so a request that fails just waits for the next report.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.two_phase.reservations import Owners, Scope, whole
 from quorate.primitives.replicated.machine import ALL_KEYS
-from quorate.primitives.wire.attempt_records import FINISH, NodeOp, split_attempts
+from quorate.primitives.wire.attempt_records import FINISH, FINISHES, NodeOp, slot_of, split_attempts
 from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
@@ -94,7 +94,7 @@ def _is_prepare(command: Command | CommandBatch) -> bool:
 
 def unparks_timers(applier: Applier, record: Record) -> bool:
     """Whether a record will end a reservation for which timers may wait."""
-    if not isinstance(record, Internal) or record.type != Type.CATALOG or record.op > NodeOp.FINISH_ALL:
+    if not isinstance(record, Internal) or record.type != Type.CATALOG or record.op not in FINISHES:
         return False
     attempts: list[bytes] = [record.args[1]] if record.op == NodeOp.FINISH else split_attempts(record.body)
     for attempt in attempts:
@@ -288,8 +288,8 @@ class Conflicts:
                 if _is_prepare(record) and record.slot in self.lines:
                     self.lines[record.slot].unexpect(record.session_id, record.sequence)
                     self._changed(record.slot)
-            elif isinstance(record, Internal) and record.args and type(record.args[0]) is int:
-                self._changed(record.args[0])
+            elif isinstance(record, Internal) and (slot := slot_of(record)) is not None:
+                self._changed(slot)
             elif not isinstance(record, CommandBatch):
                 concerns_all = True
         if concerns_all:

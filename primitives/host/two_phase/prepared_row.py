@@ -1,0 +1,46 @@
+"""The stored form of a reservation."""
+
+from __future__ import annotations
+
+import struct
+from typing import Final, NamedTuple
+
+from quorate.primitives.wire.attempt_records import Ticket
+from quorate.primitives.wire.records import U64
+
+_HEAD: Final = struct.Struct(">QQQBHIQII")
+"""The fields up to the ticket, and the lengths of ``alive`` and ``ended``. Those follow, then the steps."""
+
+
+class PreparedRow(NamedTuple):
+    """Prepared steps, with all that FINISH needs to run them as PREPARE did."""
+
+    session: int
+    sequence: int
+    prepared_ms: int
+    level: int
+    decider: int
+    """The deciding slot."""
+    ticket: Ticket
+    alive: list[int]
+    """The sessions that the steps saw alive."""
+    ended: list[int]
+    steps: bytes
+
+
+def encode_prepared(row: PreparedRow) -> bytes:
+    """Encodes a row of ``HostTable.RESERVATION``."""
+    counts = len(row.alive), len(row.ended)
+    head = _HEAD.pack(
+        row.session, row.sequence, row.prepared_ms, row.level, row.decider, *row.ticket, *counts
+    )
+    return b"".join([head, *[U64.pack(number) for number in row.alive + row.ended], row.steps])
+
+
+def decode_prepared(data: bytes) -> PreparedRow:
+    """Decodes a row of ``HostTable.RESERVATION``."""
+    session, sequence, at_ms, level, decider, epoch, revision, alive, ended = _HEAD.unpack_from(data)
+    steps_at = _HEAD.size + U64.size * (alive + ended)
+    seen = [one[0] for one in U64.iter_unpack(data[_HEAD.size : steps_at])]
+    ticket, steps = Ticket(epoch, revision), data[steps_at:]
+    return PreparedRow(session, sequence, at_ms, level, decider, ticket, seen[:alive], seen[alive:], steps)
