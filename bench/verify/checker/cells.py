@@ -253,6 +253,9 @@ def read(call: Call) -> Effect:
     """The effect of a query of a cell."""
     if call.op == "contains":
         return _looks(_there) if truth(call) else _looks(_is(ABSENT), ABSENT)
+    if call.op == "check":
+        at = number(call, call.args[-1], "the revision")
+        return _looks(_of(at, 0) if truth(call) else _not_of(at, 0))
     if call.op == "entry":
         return _looks(_shows(call), _shown(call))
     got = freeze(call.result)

@@ -88,6 +88,8 @@ def execute_on_map(held: dict[str, _Entry], call: Call) -> Any:
             return len(held)
         case "contains", _:
             return found is not None
+        case "check", [_, 0]:
+            return found is None
         case "get", _:
             return found and json.loads(found.value)
         case "get_many", [keys]:

@@ -132,6 +132,8 @@ def _shown(call: Call) -> str | None:
     if call.kind in ("lock", "election"):
         token = result.get("token", result.get("term")) if isinstance(result, dict) else result
         return freeze(token) if type(token) is int else None
+    if call.op == "check":
+        return None
     if call.op == "contains":
         return "?" if result is True else ABSENT
     if call.op == "entry":

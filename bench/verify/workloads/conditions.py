@@ -60,6 +60,7 @@ class ConditionWorkload(Workload):
                 partial(entries.remove, key),
                 partial(entries.pop, key),
                 partial(entries.remove, key, revision=revision),
+                partial(entries.check, key, revision=runtime.random.choice((0, revision))),
                 partial(self._look, entries, key, key),
             )
         )
@@ -76,6 +77,7 @@ class ConditionWorkload(Workload):
                 partial(value.replace, new, revision=revision),
                 value.unset,
                 partial(value.unset, revision=revision),
+                partial(value.check, revision=revision),
                 partial(self._look, value, name),
             )
         )

@@ -41,6 +41,7 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
         ("put", key, few),
         ("get", key),
         ("contains", key),
+        ("check", key, 0),
         ("increment", key),
         ("get_many", keys),
         ("compare_and_set", key, few, n),
@@ -173,5 +174,9 @@ async def _keeping(handle: Any, op: str, *args: Any) -> Any:
     return await getattr(handle, op)(*args, ttl=TTL_SECONDS, keep_lifetime=True)
 
 
-_INDIRECT: Final[dict[str, Any]] = {"listed": _listed, "keeping": _keeping}
-"""Calls that are no methods of a handle."""
+async def _check(handle: Any, key: str, revision: int) -> Any:
+    return await handle.check(key, revision=revision)
+
+
+_INDIRECT: Final[dict[str, Any]] = {"check": _check, "listed": _listed, "keeping": _keeping}
+"""Calls that are no methods of a handle, or that need keyword arguments."""

@@ -5,13 +5,14 @@ of the changes around it.
 
 Operations: ``get(k)``, ``entry(k)``, ``contains(k)``, ``put(k, v)`` → revision, ``get_and_put(k, v)`` →
 entry, ``put_if_absent(k, v)``, ``replace(k, v, revision)``, ``compare_and_set(k, old, new)``,
-``remove(k[, revision])``, ``pop(k)``, ``increment(k[, n])``, ``size()``, ``items()`` → pairs, ``clear()``.
-Record the lock of a key as a ``lock``.
+``remove(k[, revision])``, ``pop(k)``, ``increment(k[, n])``, ``size()``, ``items()`` → pairs, ``clear()``,
+``check(k, revision)``. Record the lock of a key as a ``lock``.
 
 These select the plain model: ``add_once(k, member)``, ``set_ttl(k, seconds)``, ``ttl(k)`` → seconds,
 ``"never"`` or null, ``put_many({k: v, …})``, ``get_many([k, …])``. It checks whether an entry expires, but
 not when. It also knows ``get``, ``contains``, ``put``, ``remove(k)``, ``compare_and_set``, ``increment``,
-``size`` and ``clear``. ``keeping(operation, …)`` is one of its writes with a ``ttl`` and ``keep_lifetime``.
+``check(k, 0)``, ``size`` and ``clear``. ``keeping(operation, …)`` is one of its writes with a ``ttl`` and
+``keep_lifetime``.
 """
 
 from __future__ import annotations
@@ -101,6 +102,8 @@ def _learned(call: Call) -> int | None:
         case "entry" | "get_and_put" if isinstance(call.result, dict):
             at = call.result.get("revision")
             return None if at is None else number(call, at, "the revision")
+        case "check" if call.result is True:
+            return number(call, call.args[1], "the revision") or None
         case "replace" if call.result is not False:
             return number(call, call.args[2], "the revision")
         case "remove" if call.result is not False and len(call.args) > 1 and call.args[1] is not None:
@@ -192,6 +195,7 @@ KIND: Final = Kind(
         "get": Shape(1, 1, True),
         "entry": Shape(1, 1, True),
         "contains": Shape(1, 1, True),
+        "check": Shape(2, 2, True),
         "put": Shape(2, 2),
         "get_and_put": Shape(2, 2),
         "put_if_absent": Shape(2, 2),

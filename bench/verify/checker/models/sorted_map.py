@@ -5,8 +5,8 @@ Operations: ``get(k)``, ``contains(k)``, ``put(k, v)`` → revision, ``remove(k)
 ``clear()``, ``append(prefix, v)`` → key. The prefix is a text. Beside ``append``, record only calls on keys
 that it returned.
 
-For short histories: ``listed()`` → the pairs in a watch's initial listing. ``increment``, ``compare_and_set``
-and the plain operations of a map select the plain model of ``map.py``.
+For short histories: ``listed()`` → the pairs in a watch's initial listing. ``increment``,
+``compare_and_set``, ``check(k, 0)`` and the plain operations of a map select the plain model of ``map.py``.
 """
 
 from __future__ import annotations
@@ -17,7 +17,12 @@ from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.order import CHANGES, QUERIES, OrderModel
 from quorate.bench.verify.checker.plain import MAP_OPERATIONS, PlainModel, execute_on_map
 
-_PLAIN: Final = {**MAP_OPERATIONS, "compare_and_set": Shape(3, 3), "increment": Shape(1, 2)}
+_PLAIN: Final = {
+    **MAP_OPERATIONS,
+    "compare_and_set": Shape(3, 3),
+    "increment": Shape(1, 2),
+    "check": Shape(2, 2, True),
+}
 
 KIND: Final = Kind(
     name="sorted_map",

@@ -1,7 +1,7 @@
 """The model of a value, which histories call a register.
 
 Operations: ``get()``, ``entry()``, ``set(v)`` → revision, ``get_and_set(v)``, ``compare_and_set(old, new)``,
-``replace(v, revision)``, ``unset([revision])``.
+``replace(v, revision)``, ``unset([revision])``, ``check(revision)``.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ KIND: Final = Kind(
     operations={
         "get": Shape(0, 0, True),
         "entry": Shape(0, 0, True),
+        "check": Shape(1, 1, True),
         "set": Shape(1, 1),
         "get_and_set": Shape(1, 1),
         "compare_and_set": Shape(2, 2),
