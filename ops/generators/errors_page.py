@@ -12,6 +12,7 @@ from quorate.ops.generators import grpc_rules
 from quorate.ops.generators.model import REFERENCE, class_of, exported, is_private
 from quorate.ops.generators.page_text import ROLE, bullets, markdown, page, paragraph, slug
 from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.handles.steps import ConditionFailed
 from quorate.shards.frontends.api.errors import described, failure
 from quorate.shards.frontends.grpc.wire.status import Status
 
@@ -52,7 +53,6 @@ GRPC_ONLY: Final = """\
 Python has built-in exceptions for these, or a more general class."""
 OTHER_EXITS: Final = {
     "BrokenBarrier": f"; {CONDITION} from `quorate barrier wait`",
-    "NotApplied": f"; {CONDITION} if a condition did not hold",
     "QueueFull": f"; {CONDITION} from `quorate queue offer`",
     **dict.fromkeys(("SessionLost", "Deposed"), f"; {LOST} if it stopped the program of a `run` command"),
 }
@@ -110,14 +110,18 @@ def entry(kind: type[QuorateError]) -> Iterator[str]:
     source, name = class_of(cast(type, kind)), kind.__name__
     properties = [one for one in source.methods if "property" in one.decorators and not is_private(one.doc)]
     members = [(one.name, one.doc) for one in source.attributes] + [(one.name, one.doc) for one in properties]
+    exit_code = explain(error)[0]
+    grpc = status(name) if described(error)["kind"] == name else ""
+    if kind is ConditionFailed:
+        exit_code, grpc = CONDITION, f"{status('NotApplied')}, with the name `NotApplied` and no `cause`"
     yield f"### {name}"
     yield from map(paragraph, prose(source.doc).split("\n\n"))
     yield bullets(
         [
             f"Base class: {link(kind.__bases__[0].__name__)}",
             f"Retry: [`{kind.retry.name}`](#whether-to-retry)",
-            f"Exit code: {explain(error)[0]}{OTHER_EXITS.get(name, '')}",
-            f"gRPC status: {status(name)}" if described(error)["kind"] == name else "",
+            f"Exit code: {exit_code}{OTHER_EXITS.get(name, '')}",
+            f"gRPC status: {grpc}" if grpc else "",
             *(f"Attribute `{member}`: {prose(doc)}" for member, doc in members),
         ]
     )

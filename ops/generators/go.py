@@ -290,7 +290,7 @@ class _Writer:
     def _described(self, service: Service, method: Method) -> str:
         fields = self._messages[method.request].fields[1:]
         has_grants = service.target == "HeldTarget" or any(one.type == "held" for one in fields)
-        is_read = any(one.name == "read" for one in fields) or method.name in rules.READING
+        is_read = rules.is_read(self._schema, service, method) or method.name in rules.READING
         flags = {
             "reads": is_read or f"{service.name}.{method.name}" in rules.REPEATABLE,
             "takes": method.kind == "taking",

@@ -125,6 +125,8 @@ PROBE: Final = "reach"
 """It only reads, and does not wait for a session that cannot be opened."""
 READING: Final = (PROBE, "exists", "position", "wait_for", "wait_for_change")
 """They only read, although they take no ``read`` argument. So clients may send them again."""
+LINEARIZABLE: Final = ("Map.check", "SortedMap.check", "Value.check")
+"""They are reads like ``get``, but offer no choice of the consistency level."""
 REPEATABLE: Final = ("Latch.wait",)
 """The cluster keeps them as it does calls that take something, but they change nothing. So clients may send
 them again, too."""
@@ -322,7 +324,12 @@ MESSAGES: Final = (
                     "the first index that is left."
                 ),
             ),
-            Field("cause", "Error", "optional", doc="NotApplied: the error of that step, if it has one."),
+            Field(
+                "cause",
+                "Error",
+                "optional",
+                doc="NotApplied: that step's error. Absent if it only missed its condition.",
+            ),
         ],
         "Why a call failed. The trailer `quorate-error-bin` carries it.",
     ),
@@ -438,6 +445,12 @@ SESSIONS: Final = Service(
     ],
     doc="Sessions. Everything that a program holds ends with its session.",
 )
+
+
+def is_read(schema: Schema, service: Service, method: Method) -> bool:
+    """Whether a method reads a primitive's data, without waiting for a change."""
+    fields = schema.messages[method.request].fields
+    return any(one.name == "read" for one in fields) or f"{service.name}.{method.name}" in LINEARIZABLE
 
 
 class Comparison(NamedTuple):

@@ -368,7 +368,7 @@ class _Writer:
 
     def request(self, service: Service, method: Method, result: str) -> str:
         fields = self.messages[method.request].fields[1:]
-        is_read = any(one.name == "read" for one in fields) or method.name == rules.PROBE
+        is_read = rules.is_read(self.schema, service, method) or method.name == rules.PROBE
         plain = "READ" if is_read or method.name in rules.READING else "WRITE"
         mode = {"taking": "TAKE", "pulling": "PULL", "plain": plain}.get(method.kind, "READ")
         chain = [f'new Request(target, "{service.path(method)}", Request.Mode.{mode}, options)']

@@ -83,6 +83,23 @@ def test_a_range_is_counted_and_removed_but_not_for_an_empty_prefix(run: Run) ->
         assert run(group, "count", name) == (0, "2\n", "")
 
 
+@pytest.mark.parametrize("group", ["map", "sorted-map", "value"])
+def test_a_revision_is_checked_alone_and_as_a_step(run: Run, group: str) -> None:
+    entry = [f"checked-{group}"] + ([] if group == "value" else ["k"])
+    write = "set" if group == "value" else "put"
+
+    def codes(revision: int) -> set[int]:
+        words = (group, "check", *entry, str(revision))
+        step, count = " ".join(words), f"counter add passed-{group} 1"
+        return {run(*words)[0], run("transact", step)[0], run("transact", "--across-groups", count, step)[0]}
+
+    assert (codes(0), codes(1)) == ({0}, {4})
+    revision = int(run(group, write, *entry, "text")[1])
+    assert (codes(revision), codes(0), codes(-1)) == ({0}, {4}, {2})
+    assert json.loads(run(group, "get", *entry, "-w", "json")[1])["revision"] == revision
+    assert run("counter", "get", f"passed-{group}") == (0, "2\n", "")
+
+
 def test_an_entry_is_renewed_and_popped(run: Run) -> None:
     run("map", "put", "brief", "k", "null", "--ttl", "1h")
     assert run("map", "set-ttl", "brief", "k", "never") == (0, "", "")

@@ -17,7 +17,7 @@ See [Balance](docs/run/change.md#balance).
 
 ```console
 $ quorate cluster upgrade
-level 14
+level 15
 $ quorate cluster timing
 election timeout 500ms, heartbeat 100ms, shortest session timeout 500ms
 $ quorate cluster leader-zone

@@ -23,6 +23,15 @@ A row has what the step would print on its own. In JSON it also has the step's w
 `quorate primitive ls --together KEY` lists co-located primitives, and
 [Transactions](docs/use/transactions.md) explains them.
 
+A `get` step guards nothing. To depend on an entry that you have read, take its `revision` from `get -w json`,
+and add a `check` step. Revision 0 means that there is no entry:
+
+```console
+$ quorate transact --together 'shop 17' 'map check orders 7 0' 'counter add stock -1'; echo "exit code $?"
+quorate: step 1, `map check orders 7 0`, did not meet its condition; no step took effect
+exit code 4
+```
+
 In a file, write each step without quotes around it. Blank lines and lines that begin with `#` are skipped.
 Files are decoded like [values](docs/reference/cli.md#values).
 
@@ -54,7 +63,7 @@ from quorate.ops.cli.step_words import split_step
 from quorate.ops.commands.data.typed import Outcome, Parsed, TypedCommand, usage_errors
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.handles.handle import Handle
-from quorate.primitives.handles.steps import NotApplied, Step
+from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step
 from quorate.primitives.registry import TYPES
 
 _SHOWN_MAX: Final = 200
@@ -112,7 +121,9 @@ async def transact(
             try:
                 outcomes = await client.transact(*steps, across_groups=across_groups)
             except NotApplied as error:
-                raise Failure(str(error), CONDITION if error.__cause__ is None else FAILED) from None
+                raise Failure(
+                    str(error), CONDITION if isinstance(error, ConditionFailed) else FAILED
+                ) from None
     rows = [_row(one.text, outcome) for one, outcome in zip(typed, outcomes, strict=True)]
     write_rows(common.write, ("step", Column("prints", title="result")), rows)
     return DONE

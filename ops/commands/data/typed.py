@@ -160,6 +160,10 @@ class Commands(Generic[H]):
         """Declares a command that only reads."""
         return self._add(body, reading, (_READ, _SHOW_POSITION), creates=False)
 
+    def check(self, body: Body[H, P]) -> Body[H, P]:
+        """Declares a command that tests a condition. It always reads linearizably."""
+        return self._add(body, reading, (_SHOW_POSITION,), creates=False)
+
     def change(self, body: Body[H, P]) -> Body[H, P]:
         """Declares a command that writes."""
         return self._add(body, changing, (_SHOW_POSITION,), creates=True)

@@ -39,7 +39,7 @@ type Error struct {
 	Index int64
 	// ErrUnreadable: the key or value that could not be decoded. The call itself took effect.
 	Raw Raw
-	// What led to it, if anything. ErrNotApplied: the error of the step.
+	// What led to it, if anything. ErrNotApplied: the step's error, or nil if it only missed its condition.
 	Cause error
 }
 

@@ -280,7 +280,7 @@ func (h Map[K, V]) Contains(ctx context.Context, key K, options ...Option) (bool
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
-var methodMap_Check = method{path: "/quorate.v1.MapService/Check"}
+var methodMap_Check = method{path: "/quorate.v1.MapService/Check", reads: true}
 
 // Check is [Map.Check] as a step.
 func (h MapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
@@ -1241,7 +1241,7 @@ func (h Value[V]) Entry(ctx context.Context, options ...Option) (Entry[V], bool,
 	return h.Step().Entry(options...).find(ctx)
 }
 
-var methodValue_Check = method{path: "/quorate.v1.ValueService/Check"}
+var methodValue_Check = method{path: "/quorate.v1.ValueService/Check", reads: true}
 
 // Check is [Value.Check] as a step.
 func (h ValueSteps[V]) Check(revision int64) *Step[bool] {
@@ -4680,7 +4680,7 @@ func (h SortedMap[K, V]) Contains(ctx context.Context, key K, options ...Option)
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
-var methodSortedMap_Check = method{path: "/quorate.v1.SortedMapService/Check"}
+var methodSortedMap_Check = method{path: "/quorate.v1.SortedMapService/Check", reads: true}
 
 // Check is [SortedMap.Check] as a step.
 func (h SortedMapSteps[K, V]) Check(key K, revision int64) *Step[bool] {

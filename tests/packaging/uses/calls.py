@@ -137,6 +137,7 @@ async def maps(m: quorate.Map[User]) -> None:
     await m.compute("a", older)  # type: ignore[arg-type]
     await m.put_many({"a": ANN})
     await m.replace("a", ANN, revision=revision)
+    assert_type(await m.check("a", revision=revision), bool)
     print(await m.contains("a"), await m.put_if_absent("a", ANN))
     print(await m.compare_and_set("a", ANN, ANN), await m.remove("a", value=ANN), await m.ttl("a"))
     print(await m.set_ttl("a", None), await m.increment("n"), (await m.add_once("n", 1)).count)
@@ -184,6 +185,7 @@ async def values(value: quorate.Value[User]) -> None:
     assert_type(await value.compute(older, ANN), User)
     print(await value.replace(ANN, revision=await value.set(ANN)), await value.compare_and_set(None, ANN))
     assert_type(value.watch(initial=True), quorate.Watch[User])
+    assert_type(await value.check(revision=0), bool)
     await value.unset()
 
 

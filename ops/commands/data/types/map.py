@@ -12,6 +12,8 @@ grey
 $ quorate map put colours sky 7 --if-absent; echo "exit code $?"
 exit code 4
 $ quorate map put colours grass '{"rgb": [0, 128, 0]}' > revision
+$ quorate map check colours grass "$(cat revision)"; echo "exit code $?"
+exit code 0
 $ quorate map items colours -w simple | sort
 grass	{"rgb": [0, 128, 0]}
 sky	grey
@@ -130,6 +132,21 @@ async def get(entries: Map, key: KeyArgument, /) -> Answer | None:
     """
     entry = await entries.entry(key)
     return None if entry is None else Answer({"key": key, **_parts(entry)}, show(entry.value))
+
+
+@commands.check
+async def check(entries: Map, key: KeyArgument, revision: Revision, /) -> Answer:
+    """Check that a key has a revision, and change nothing.
+
+    As a step of `quorate transact`, it guards the other steps. Needs feature level 15. Exit code 4: the
+    revision differs.
+
+    Parameters
+    ----------
+    revision
+        The revision that `put` or `get -w json` printed; 0 means that the key does not exist.
+    """
+    return met({"key": key}, await entries.check(key, revision=revision), as_="met")
 
 
 @commands.change

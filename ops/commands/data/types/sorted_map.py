@@ -30,6 +30,7 @@ from quorate.ops.commands.data.sorting import TOGETHER, declare_order
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.ops.commands.data.types.map import (
     add_once,
+    check,
     get,
     increment,
     pop,
@@ -51,6 +52,7 @@ def _shown(item: tuple[Any, Any]) -> Row:
 
 commands.create(put)
 commands.query(get)
+commands.check(check)
 commands.change(remove)
 commands.create(increment)
 commands.change(pop)

@@ -48,6 +48,21 @@ async def get(value: Value) -> Answer | None:
     return Answer(record, show(entry.value))
 
 
+@commands.check
+async def check(value: Value, revision: Revision, /) -> Answer:
+    """Check that the value has a revision, and change nothing.
+
+    As a step of `quorate transact`, it guards the other steps. Needs feature level 15. Exit code 4: the
+    revision differs.
+
+    Parameters
+    ----------
+    revision
+        The revision that `set` or `get -w json` printed; 0 means unset.
+    """
+    return met({"name": value.name}, await value.check(revision=revision), as_="met")
+
+
 @commands.change
 async def set_(
     cell: Value,

@@ -1207,9 +1207,10 @@ public final class DistributedSortedMap<K, V> {
          * @param options <code>timeout</code>
          */
         public Step<Boolean> check(K key, long revision, Option... options) {
-            return new Request(target, "/quorate.v1.SortedMapService/Check", Request.Mode.WRITE, options)
+            return new Request(target, "/quorate.v1.SortedMapService/Check", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .put(3, Codec.INT, revision, "revision")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

@@ -364,8 +364,9 @@ public final class DistributedValue<V> {
          * @param options <code>timeout</code>
          */
         public Step<Boolean> check(long revision, Option... options) {
-            return new Request(target, "/quorate.v1.ValueService/Check", Request.Mode.WRITE, options)
+            return new Request(target, "/quorate.v1.ValueService/Check", Request.Mode.READ, options)
                 .put(2, Codec.INT, revision, "revision")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
