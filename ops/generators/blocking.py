@@ -31,6 +31,7 @@ from quorate.ops.generators.model import (
     lineage,
 )
 from quorate.ops.generators.source_text import WIDTH, import_line, method, overload, source
+from quorate.primitives.public import home
 from quorate.primitives.registry import TYPES
 from quorate.router.blocking import remote, transacting
 from quorate.router.client.client import Client
@@ -42,7 +43,16 @@ HEAD: Final = '''\
 from __future__ import annotations
 '''
 TAIL: Final = 'publish(*(globals()[name] for name in __all__), module="quorate.blocking")\n'
-_HIDDEN: Final = {"ClientBase", "Openers", "Remote", "Transacting", "TypedOpeners", "_Managing"}
+_HIDDEN: Final = {
+    "ClientBase",
+    "MapOf",
+    "Openers",
+    "Remote",
+    "Transacting",
+    "TypedOpeners",
+    "ValueOf",
+    "_Managing",
+}
 ITERATORS: Final = ("AsyncIterator", "AsyncGenerator", "AsyncIterable")
 BLOCKS: Final = ("AbstractAsyncContextManager", "AsyncContextManager")
 CALLS: Final = ("Awaitable", "Coroutine")
@@ -50,7 +60,7 @@ _BY_HAND: Final = {
     name: module.__name__
     for module in (transacting, remote)
     for name, kind in vars(module).items()
-    if isinstance(kind, type)
+    if isinstance(kind, type) and home(kind) == module.__name__
 }
 """The module of each class that is not generated."""
 _HANDLES: Final = frozenset(found.handle for found in TYPES)
@@ -117,6 +127,8 @@ class Writer:
         read = class_of(kind)
         if kind is Client:
             bases.append(self._use("ClientBase"))
+        elif read.name in ("Map", "Value"):
+            bases.append(self._use(f"{read.name}Of") + "[V]")
         parts = [f"class {read.name}({', '.join(bases)}):\n{_docstring(read.doc, 4, read.module)}"]
         for member in _members(read):
             try:

@@ -32,7 +32,7 @@ from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.remote import Acquirer, ClientBase, Entering, Held, Items, Remote, Watch
-from quorate.router.blocking.transacting import Transacting, Transaction
+from quorate.router.blocking.transacting import MapOf, Transacting, Transaction, ValueOf
 from quorate.router.client.catalog import Listing
 from quorate.router.client.namespaces import Namespace
 from quorate.router.shardmap import ShardMap
@@ -451,7 +451,7 @@ class KeyedHandle(Handle, Generic[V]):
         )
 
 
-class Map(KeyedHandle[V]):
+class Map(KeyedHandle[V], MapOf[V]):
     """Entries by key, shared by all clients.
 
     Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are None, bool,
@@ -892,7 +892,7 @@ class Lock(Handle, Acquirer[Grant]):
         return self._call(timeout, "waiting", read=read)
 
 
-class Value(Handle, Generic[V]):
+class Value(Handle, Generic[V], ValueOf[V]):
     """One value, shared by all clients. It is unset until first written.
 
     The value is None, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import wraps
 from inspect import iscoroutine
-from typing import TYPE_CHECKING, Any, Final, Never, ParamSpec, TypeVar, overload
+from typing import Any, Final, Generic, Never, ParamSpec, TypeVar, overload
 
 from quorate.primitives.handles import atomically, holding
 from quorate.primitives.handles.steps import Step, to_step
@@ -15,9 +15,6 @@ from quorate.router.blocking.calls import Call, check_timeout
 from quorate.router.blocking.order import ALONE, READ, Turn, turn_across_groups, turn_of
 from quorate.router.blocking.remote import Remote, run_here
 from quorate.router.blocking.waits import steady_seconds
-
-if TYPE_CHECKING:
-    from quorate.router.blocking.handles_generated import Map, Value
 
 P = ParamSpec("P")
 A = TypeVar("A")
@@ -190,6 +187,14 @@ class _Calls(atomically.Calls):
         return self._wait(None, super().pause, longest_s)
 
 
+class MapOf(Generic[V]):
+    """A base of the blocking maps, for type checkers. Their generated module imports this one."""
+
+
+class ValueOf(Generic[V]):
+    """The same for the blocking value."""
+
+
 class Transaction:
     """The argument of the function that :meth:`Client.atomically` runs. It is like the async client's,
     without ``await``. Only that function's thread may use it."""
@@ -199,29 +204,29 @@ class Transaction:
         self._inner: Final = inner
 
     @overload
-    def get(self, handle: Map[Never], key: Key, default: Any = None) -> Any: ...
+    def get(self, handle: MapOf[Never], key: Key, default: Any = None) -> Any: ...
     @overload
-    def get(self, handle: Map[V], key: Key, default: None = None) -> V | None: ...
+    def get(self, handle: MapOf[V], key: Key, default: None = None) -> V | None: ...
     @overload
-    def get(self, handle: Map[V], key: Key, default: D) -> V | D: ...
+    def get(self, handle: MapOf[V], key: Key, default: D) -> V | D: ...
     @overload
-    def get(self, handle: Value[Never], *, default: Any = None) -> Any: ...
+    def get(self, handle: ValueOf[Never], *, default: Any = None) -> Any: ...
     @overload
-    def get(self, handle: Value[V], *, default: None = None) -> V | None: ...
+    def get(self, handle: ValueOf[V], *, default: None = None) -> V | None: ...
     @overload
-    def get(self, handle: Value[V], *, default: D) -> V | D: ...
+    def get(self, handle: ValueOf[V], *, default: D) -> V | D: ...
     def get(self, handle: Any, key: Key = atomically.NO_KEY, default: Any = None) -> Any:
         """Returns the entry's value, or ``default``. The commit requires that the entry is unchanged."""
         return run_here(self._inner.get(_async(handle), key, default))
 
-    def get_many(self, handle: Map[V], keys: Iterable[Key]) -> dict[Key, V]:
+    def get_many(self, handle: MapOf[V], keys: Iterable[Key]) -> dict[Key, V]:
         """Like :meth:`get` for several keys, which it reads concurrently. Returns those that have entries."""
         return run_here(self._inner.get_many(_async(handle), keys))
 
     @overload
     def put(
         self,
-        handle: Map[V],
+        handle: MapOf[V],
         key: Key,
         value: V,
         /,
@@ -231,15 +236,15 @@ class Transaction:
         keep_lifetime: bool = False,
     ) -> None: ...
     @overload
-    def put(self, handle: Value[V], value: V, /, *, ttl: float | None = None) -> None: ...
+    def put(self, handle: ValueOf[V], value: V, /, *, ttl: float | None = None) -> None: ...
     def put(self, handle: Any, /, *key_and_value: Any, **options: Any) -> None:
         """Sets the entry at the commit, to the value as it is now."""
         self._inner.put(_async(handle), *key_and_value, **options)
 
     @overload
-    def remove(self, handle: Map[Any], key: Key) -> None: ...
+    def remove(self, handle: MapOf[Any], key: Key) -> None: ...
     @overload
-    def remove(self, handle: Value[Any]) -> None: ...
+    def remove(self, handle: ValueOf[Any]) -> None: ...
     def remove(self, handle: Any, key: Key = atomically.NO_KEY) -> None:
         """Removes the entry at the commit, if there is one."""
         self._inner.remove(_async(handle), key)
