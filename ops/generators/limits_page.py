@@ -147,7 +147,7 @@ def transaction() -> Iterator[str]:
         ("Steps", count(transaction_records.CALLS_MAX)),
         ("Slots of a transaction across groups", count(attempt_records.SLOTS_MAX)),
         ("Arguments and values of all steps", size(limits.REQUEST_BYTES_MAX)),
-        ("Arguments of one step, such as the keys of `get_many`", size(limits.ARGUMENT_BYTES_MAX)),
+        ("Arguments of one step, except for the keys of `get_many`", size(limits.ARGUMENT_BYTES_MAX)),
         ("Arguments of all steps", size(limits.ENVELOPE_BYTES_MAX)),
         ("Results of all steps", size(limits.REQUEST_BYTES_MAX)),
         ("Rows that all steps write; a task or an entry takes about three", count(transactions.ROWS_MAX)),
@@ -156,13 +156,23 @@ def transaction() -> Iterator[str]:
         ("Tasks of a `submit_many` step", count(work_queue.SUBMIT_MAX)),
     )
     yield paragraph(
-        f"""Other bulk steps also take what fits into one command. A step reads one page: up to
-        {count(limits.PAGE_ROWS_MAX)} rows and {size(limits.PAGE_BYTES_MAX)}. The client reads the rest after
-        the transaction, unless a later step changes the same primitive. In that case the read has {TOO_LARGE}
-        as its result. From feature level {levels.LEVEL_OF_LARGE_KEY_SPACES} on, a map's `get_many` and a
-        multimap's `get` are the exception. They return everything, up to {count(limits.PAGE_ROWS_MAX)} keys
-        or about {count(tables.SCANS_A_ROW * limits.ROWS_A_COMMAND_MAX)} values. Beyond that, no step takes
-        effect."""
+        f"""Other bulk steps also take what fits into one command. All reads show the transaction's moment. A
+        step reads up to {count(limits.PAGE_ROWS_MAX)} rows and {size(limits.PAGE_BYTES_MAX)} of a partition
+        in the transaction. The client reads the rest afterwards, and checks in the primitive's history that
+        it has not changed. If it has, a transaction that only reads raises {TOO_LARGE}. One that writes has
+        taken effect, and has that error as the step's result."""
+    )
+    yield paragraph(
+        """`get_many` also reads keys afterwards if they exceed the arguments of all steps. It takes the
+        values of changed keys from the history, so a put or a removal does not fail it, but `clear` or an
+        expiry does. An election's candidates and an etcd key space's leases have no history: a large read of
+        them fails after any write in their Raft group."""
+    )
+    yield paragraph(
+        f"""A large read also fails if a later step changes the same primitive. From feature level
+        {levels.LEVEL_OF_LARGE_KEY_SPACES} on, `get_many` and a multimap's `get` are the exception. They
+        return everything, up to {size(limits.ENVELOPE_BYTES_MAX)} of keys or about
+        {count(tables.SCANS_A_ROW * limits.ROWS_A_COMMAND_MAX)} values. Beyond that, no step takes effect."""
     )
     yield "A key space's own `transact` has these limits:"
     yield maxima(

@@ -12,6 +12,7 @@ from typing import Any, Protocol, TypeVar
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.wire.records import Answer
 
 T = TypeVar("T")
@@ -49,8 +50,15 @@ class GatheredStep(Protocol):
         """If the step's command misses its condition, the transaction is sent again with the request that
         ``correction`` returns, unless that is None. It gets the value that earlier steps write, if any."""
 
-    def needs_more(self) -> None:
-        """Notes that the method's first query will be followed by others."""
+    def expect(self, op: int, args: list[Any]) -> None:
+        """Announces a query that may follow the method's first one. The transaction includes it if there is
+        room. Other queries come after the transaction: see ``late_reads.py``."""
+
+    def depend_on(self, matters: Callable[[StreamEvent], bool]) -> None:
+        """Says which changes of keys affect the method's result. By default, all do."""
+
+    def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
+        """See ``many.former_values``. Returns None if the transaction has read all keys."""
 
     def refusal(self, reason: str) -> Exception:
         """The error for a method that cannot be a step."""
@@ -89,14 +97,6 @@ def check_whole(port: GatheringPort, fitting: int, total: int) -> None:
     ``fitting`` of its items."""
     if fitting < total and port.gathering.step is not None:
         raise TooLarge(f"one step of a transaction has room for {fitting} of these {total} items: split it")
-
-
-def in_several_queries(port: GatheringPort) -> None:
-    """If the calling method is a step of a transaction, that raises TooLarge unless no later step changes the
-    same primitive."""
-    step = port.gathering.step
-    if step is not None:
-        step.needs_more()
 
 
 def beforehand(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:

@@ -14,13 +14,16 @@ from operator import itemgetter
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import Code, Compacted, Deleted, TooLarge
+from quorate.primitives.handles.gathering import GatheredStep
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
 from quorate.primitives.handles.items import Paged, Turns
 from quorate.primitives.handles.many import Source, everywhere, partition_of, until_current
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.sorted_entries import PREFIX_BYTES_MAX, Op, QueryOp, numbered
 from quorate.primitives.wire.codec import Key, encode_key
+from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
@@ -243,6 +246,28 @@ class Items(Paged[T]):
 
     async def _turn(self) -> None:
         self._rows.extend((await anext(self._pages)).items)
+
+
+async def count_as_step(port: ClientPort, ref: Reference, bounds: Bounds, step: GatheredStep) -> int:
+    """Counts the entries of a range in a transaction, where each partition has to be read by itself."""
+
+    def matters(event: StreamEvent) -> bool:
+        is_within = bounds.start <= event.key and (not bounds.end or event.key < bounds.end)
+        return is_within and (event.kind != EventKind.PUT or event.previous is None)
+
+    async def count(partition: int) -> int:
+        total, start = 0, bounds.start
+        while True:
+            args = [start, bounds.end, PAGE_ROWS_MAX, False, False]
+            answer = await port.query(ref, QueryOp.RANGE, args, partition=partition)
+            rows, more = ([], False) if answer is None else decode_page(answer.result)
+            total += len(rows)
+            if not more:
+                return total
+            start = _behind(rows[-1][0])
+
+    step.depend_on(matters)
+    return sum(await everywhere(port, ref, count))
 
 
 async def find_end(

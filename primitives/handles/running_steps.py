@@ -6,6 +6,7 @@ This is all of a transaction that does not wait, so it is compiled. ``transactio
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
+from functools import partial
 from types import CoroutineType
 from typing import Any, Final, TypeVar
 
@@ -13,10 +14,13 @@ from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeU
 from quorate.primitives.handles.gathering import Gathering, Request
 from quorate.primitives.handles.handle import ClientPort, awaited
 from quorate.primitives.handles.holding import Fence
-from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.late_reads import LateReads, known, too_large
+from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, to_step
+from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.types.etcd.machine import EtcdMachine
+from quorate.primitives.types.map.machine import MapMachine, QueryOp
+from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.together import shown_name, split_name
 from quorate.primitives.wire.transaction_records import (
@@ -66,19 +70,26 @@ class RunningStep:
         "_index",
         "_method",
         "_options",
+        "_parent",
         "_port",
+        "answers",
         "asked",
         "branches",
         "correction",
         "error",
+        "expected",
+        "found",
         "has_more",
         "is_across",
         "is_overtaken",
         "key",
+        "late",
+        "matters",
         "part",
         "place",
         "ref",
         "result",
+        "revision",
     )
 
     def __init__(self, port: ClientPort, gathering: Gathering, index: int, given: Any) -> None:
@@ -122,8 +133,21 @@ class RunningStep:
         self.place: tuple[int, int] | None = None
         """Of a branch: its partition, and how many the primitive has."""
         self.correction: Callable[[bytes | None], Awaitable[Request | None]] | None = None
+        self._parent: RunningStep | None = None
+        """Of a branch that has not ended: its step."""
+        self.expected: tuple[tuple[int, list[Any]], ...] = ()
+        """The queries that follow its call in the transaction, each an operation with its arguments."""
+        self.answers: tuple[Answer, ...] = ()
+        """Their answers."""
         self.has_more = False
-        """Whether it has said that its query will be followed by others."""
+        """Whether it has announced queries for which the transaction has no room."""
+        self.found: Resolved | None = None
+        """The primitive that its call was sent to."""
+        self.revision = 0
+        """The transaction's revision in its slot."""
+        self.late: LateReads | None = None
+        """The pages that it or its branches have read after the transaction."""
+        self.matters: Callable[[StreamEvent], bool] | None = None
         self.is_overtaken = False
         """Whether it is a read of a primitive that a later step changes."""
         self.result: Any = None
@@ -145,13 +169,22 @@ class RunningStep:
     def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
     ) -> Awaitable[Any]:
-        if self.part is not None:  # The answer was too long for one page.
-            # An etcd key space reads the rest at the revision of the step.
-            if self.is_overtaken and self._failure is None and ref.type != EtcdMachine.TYPE:
-                raise self.too_large()
-            number = None if self.place is None else self.place[0]
-            return self.outside(lambda: self._port.query(ref, op, args, body, key=key, partition=number))
-        return self._join(op, PartKind.QUERY, args, body, key)
+        part, found = self.part, self.found
+        if part is None:
+            return self._join(op, PartKind.QUERY, args, body, key)
+        if part.kind != PartKind.QUERY or found is None:  # A key space completes its results at a revision.
+            return self.outside(partial(self._port.query, ref, op, args, body, key=key))
+        if self.answers and (op, args) in self.expected:
+            return known(self.answers[self.expected.index((op, args))])
+        whole = self._parent or self
+        if whole.late is None:
+            whole.late = LateReads(self._port, ref.fixed(found), part.op, str(self._step))
+        number = 0 if self.place is None else self.place[0]
+        if key is not None:
+            number = self._port._locate(found, key)[1]
+        return self.outside(
+            partial(whole.late.query, op, args, body, number, self.revision, self.is_overtaken)
+        )
 
     @property
     def may_branch(self) -> bool:
@@ -171,6 +204,7 @@ class RunningStep:
             branch = RunningStep(self._port, self._gathering, self._index, self._given)
             branch._method, branch._arguments = awaited, (call, number, own)
             branch._options, branch.place = _NO_OPTIONS, (number, found.spread)
+            branch._parent = self
             self.branches.append(branch)
         return _FOR_ALL
 
@@ -182,15 +216,14 @@ class RunningStep:
     def correct_with(self, correction: Callable[[bytes | None], Awaitable[Request | None]]) -> None:
         self.correction = correction
 
-    def needs_more(self) -> None:
-        self.has_more = True
+    def expect(self, op: int, args: list[Any]) -> None:
+        self.expected = (*self.expected, (op, args))
 
-    def too_large(self) -> TooLarge:
-        """The error for a read whose later pages would show what later steps have changed."""
-        return TooLarge(
-            f"{self._step} reads more than one page, and a later step changes what it reads: read less in "
-            "each step"
-        )
+    def depend_on(self, matters: Callable[[StreamEvent], bool]) -> None:
+        self.matters = matters
+
+    def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
+        return None if self.late is None else self.outside(partial(self.late.former_values, keys))
 
     def refusal(self, reason: str) -> Exception:
         return ValueError(f"{self._step} cannot be a step of a transaction: {reason}")
@@ -260,6 +293,8 @@ class RunningStep:
     def merge(self) -> None:
         """Lets the method go on with the results of its branches, if it has any."""
         if self.branches is not None:
+            for ended in self.branches:
+                ended._parent = None  # Leaves no cycle to the garbage collector.
             errors = [branch.error for branch in self.branches if branch.error is not None]
             self.go_on([branch.result for branch in self.branches], errors[0] if errors else None)
 
@@ -380,23 +415,55 @@ def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, boo
 
 def encoded(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
     """The body with the calls of one slot's steps, and whether it grants something."""
+    calls: list[Part] = []
     for at, running in enumerate(steps):
-        running.is_overtaken = parts[at].kind == PartKind.QUERY and is_changed_by(parts[at], parts[at + 1 :])
+        part, running.found = parts[at], running.ref.last
+        running.is_overtaken = part.kind == PartKind.QUERY and is_changed_by(part, parts[at + 1 :])
         if running.is_overtaken and running.has_more:
-            raise running.too_large()
-    return encode_parts(parts), any(part.kind == PartKind.GRANT for part in parts)
+            raise too_large(str(running._step), "a later step changes what it reads")
+        calls.append(part)
+        for op, args in running.expected:
+            calls.append(Part(part.created, part.type, op, PartKind.QUERY, args, b"", part.partition))
+    if len(calls) > CALLS_MAX:
+        raise TooLarge(f"the steps need {len(calls)} calls in one slot; at most {CALLS_MAX} are allowed")
+    return encode_parts(calls), any(part.kind == PartKind.GRANT for part in parts)
+
+
+def postpone_expected(steps: list[RunningStep]) -> bool:
+    """Makes a transaction smaller: its announced queries will follow it. Returns False if it has none."""
+    expecting = [running for running in steps if running.expected and not running.has_more]
+    for running in expecting:
+        running.expected, running.has_more = (), True
+        if running.is_across and running.ref.type in (MapMachine.TYPE, SortedMapMachine.TYPE):
+            # This reserves all keys. Otherwise the postponed ones could change while other slots commit.
+            running.expect(QueryOp.SIZE, [])
+    return bool(expecting)
+
+
+def failure_of(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
+    """The index of the step that has stopped a slot's transaction, and its code."""
+    call, code = FAILURE.unpack_from(answer.result)
+    return [at for at, running in enumerate(steps) for _ in range(1 + len(running.expected))][call], code
 
 
 def finish(steps: list[RunningStep], answer: Answer) -> None:
     """Gives each method its answer, without waiting in between: a grant must reach its caller."""
     if answer.code != Code.OK:
-        at, code = FAILURE.unpack_from(answer.result)
+        at, code = failure_of(steps, answer)
         raise steps[at].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
     outcomes = decode_outcomes(answer.result)
-    if len(outcomes) != len(steps):
-        raise InvariantViolation(f"{len(outcomes)} answers to {len(steps)} steps")
-    for running, outcome in zip(steps, outcomes):  # noqa: B905 - compiled code would call it through Python
-        running.go_on(tuple.__new__(Answer, (outcome.code, answer.revision, outcome.result)))
+    answers: list[Answer] = [
+        tuple.__new__(Answer, (one.code, answer.revision, one.result)) for one in outcomes
+    ]
+    if len(answers) != sum(1 + len(running.expected) for running in steps):
+        raise InvariantViolation(f"{len(answers)} answers to {len(steps)} steps")
+    at = 0
+    for running in steps:
+        end, running.revision = at + 1 + len(running.expected), answer.revision
+        if running.expected:
+            running.answers = tuple(answers[at + 1 : end])
+        running.go_on(answers[at])
+        at = end
 
 
 def waiting(steps: list[RunningStep]) -> list[RunningStep]:

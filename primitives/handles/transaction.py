@@ -8,13 +8,16 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.backoff import Pauses
-from quorate.primitives.errors import Code, Overloaded, QuorateError, Unavailable
+from quorate.primitives.errors import Code, Overloaded, QuorateError, TooLarge, Unavailable
 from quorate.primitives.handles.handle import ClientPort, Taking, together
+from quorate.primitives.handles.late_reads import LateReads
 from quorate.primitives.handles.running_steps import (
     RunningStep,
     are_resolved,
     begin,
+    failure_of,
     finish,
+    postpone_expected,
     request,
     results,
     running_steps,
@@ -24,7 +27,7 @@ from quorate.primitives.handles.shares import divide
 from quorate.primitives.handles.steps import Step
 from quorate.primitives.types.map.machine_writes import written_before
 from quorate.primitives.wire.records import Answer
-from quorate.primitives.wire.transaction_records import FAILURE
+from quorate.primitives.wire.transaction_records import PartKind
 
 ATTEMPTS_MAX: Final = 8
 """How often a transaction is sent because a primitive of it was deleted meanwhile."""
@@ -64,10 +67,12 @@ class TransactCall(Taking):
                     finish(share, answer)
                 for reading in waiting(asking):
                     await self._read_outside(reading)
-            for running in steps if self._is_across else ():
+            for running in steps:
                 running.merge()
                 if running.asked is not None:
                     await self._read_outside(running)
+                if running.late is not None:
+                    await self._check_late(running, running.late, asking)
         except BaseException:
             for running in steps:
                 running.give_up()
@@ -99,13 +104,26 @@ class TransactCall(Taking):
             else:
                 running.go_on(answer)
 
+    async def _check_late(self, running: RunningStep, late: LateReads, sent: list[RunningStep]) -> None:
+        """Fails a read whose late pages are missing, or show another moment than the transaction's. After
+        writes, the error is the step's result: the caller needs the other results, and must not retry."""
+        try:
+            if isinstance(running.error, QuorateError):
+                raise running.error
+            await late.check(running.matters)
+        except QuorateError as error:
+            if all(one.part is None or one.part.kind == PartKind.QUERY for one in sent):
+                raise
+            running.error = TooLarge(f"the transaction took effect, but this large read failed: {error}")
+            running.error.__cause__ = error
+
     async def _correct(self, asking: list[RunningStep], answers: Answers) -> Answers:
         """Sends the transaction again while it fails only for the stored form of a value: see
         ``forms.py``. It tries each form once, since an earlier step may be what changes the value."""
         tried: set[tuple[RunningStep, bytes]] = set()
         while answers[0][1].code == Code.CONDITION:
             share, answer = answers[0]
-            at, code = FAILURE.unpack_from(answer.result)
+            at, code = failure_of(share, answer)
             failed = share[at]
             part, correction = failed.part, failed.correction
             if code != Code.CONDITION or part is None or correction is None:
@@ -121,6 +139,18 @@ class TransactCall(Taking):
         return answers
 
     async def _send(self, asking: list[RunningStep]) -> Answers:
+        """Sends the steps with their announced queries or, if that is too much, without."""
+        try:
+            answers = await self._send_resolved(asking)
+            code, _, result = answers[0][1]
+            if code != Code.CONDITION or result[1] != Code.TOO_LARGE or not postpone_expected(asking):
+                return answers
+        except TooLarge:
+            if not postpone_expected(asking):
+                raise
+        return await self._send_resolved(asking)
+
+    async def _send_resolved(self, asking: list[RunningStep]) -> Answers:
         for _ in range(ATTEMPTS_MAX):
             answers: Answers = []
             if self._is_across:

@@ -102,11 +102,11 @@ class Transacting:
         exist are created first, and stay even if no step takes effect. So even reading one of them needs
         the right to write it, and room in the quota. A watch gets its events in the order of the steps.
 
-        Raises ``NotApplied`` if a step fails, or if it changes nothing because its condition does not hold:
-        ``compare_and_set`` finds another value, ``remove`` finds no entry, the task of ``complete`` is lost.
-        A read that finds nothing is no failure. Raises ValueError, with the reason, for a call that cannot be
-        a step. If a method would raise an error although its step took effect, as for a value that cannot be
-        read, that error is its result.
+        Raises ``NotApplied`` if a step fails. Its subclass ``ConditionFailed`` means that a step's condition
+        does not hold: ``compare_and_set`` finds another value, ``remove`` finds no entry, the task of
+        ``complete`` is lost. A read that finds nothing is no failure. Raises ValueError, with the reason, for
+        a call that cannot be a step. If a method would raise an error although its step took effect, as for a
+        value that cannot be read, that error is its result.
 
         A transaction that is cancelled may have taken effect, like any write. The client then gives back the
         locks, permits, tasks and elements that it took.
@@ -115,11 +115,15 @@ class Transacting:
         together write at most 10,000 rows, and a step such as ``put_many`` takes as many items as one
         command.
 
-        A read of more than one page or 256 KiB gets the rest after the transaction. If a later step changes
-        the same primitive, its result is ``TooLarge`` instead. From level 9 on, two such reads are
-        complete: ``get_many`` of a map, up to 1,000 keys and 16 KiB of them, and ``get`` of a multimap, up
-        to about 4,000 values. Beyond that, no step takes effect. The same holds if a key space's own
-        ``transact`` looks at more than 3,000 entries: call it by itself then.
+        All reads show the transaction's moment. A read of more than 1,000 rows or 256 KiB may get the rest
+        afterwards, and fails if a write or a later step has made that impossible. A transaction that only
+        reads then raises ``TooLarge``. One that writes has taken effect, so ``TooLarge`` is the result of
+        that step.
+
+        From level 9 on, two large reads are complete even if a later step changes their primitive:
+        ``get_many``, up to 64 KiB of keys, and ``get`` of a multimap, up to about 4,000 values. Beyond that,
+        no step takes effect. The same holds if a key space's own ``transact`` looks at more than 3,000
+        entries: call it by itself then.
         """
         return await _transaction()(self._sender(), steps, across_groups=across_groups).run()
 

@@ -15,6 +15,7 @@ from quorate.primitives.handles.many import (
     by_partition,
     everywhere,
     fetch_many,
+    former_values,
     head,
     query_all,
     several,
@@ -116,6 +117,8 @@ class CounterMap(KeyedHandle):
         names = list(dict.fromkeys(several(keys, "get_many", "keys")))
         encoded = [encode_key(name) for name in names]
         numbers = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
+        for at, value in (await former_values(self._port, encoded)).items():
+            numbers[at] = None if value is None else NUMBER.pack(read_value(value))
         return {
             name: int(NUMBER.unpack(number)[0])
             for name, number in zip(names, numbers, strict=True)

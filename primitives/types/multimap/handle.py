@@ -25,7 +25,7 @@ from quorate.primitives.handles.many import (
 )
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
-from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.types.multimap.handle_order import keeping_turn, wait_for_turn
@@ -52,6 +52,10 @@ _KEYS_AT_ONCE: Final = 64
 
 def _key(place: bytes) -> Any:
     return read_key(key_of(place))
+
+
+def _concerns(data: bytes, event: StreamEvent) -> bool:
+    return key_of(event.key) == data
 
 
 def _pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, Sought]:
@@ -168,6 +172,8 @@ class Multimap(WatchedHandle, Generic[V]):
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
         values and 256 KiB are read atomically; for more, see :meth:`values`."""
+        if (step := self._port.gathering.step) is not None:
+            step.depend_on(partial(_concerns, encode_key(key)))
         return [value async for value in self.values(key, read=read)]
 
     def values(self, key: Key, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
@@ -187,16 +193,12 @@ class Multimap(WatchedHandle, Generic[V]):
         data, sought, level = encode_key(key), Sought(self._codec, value, normal=True), read or self._read
         if not self._has_forms(sought):
             return await self._contains(data, sought.encoded, level)
-
-        async def find() -> bytes | None:
-            if await self._contains(data, sought.encoded, level):
-                return sought.encoded
-            return await self._find_form(data, sought, level)
-
-        if self._port.gathering.step is None:
-            return await find() is not None
-        found = await beforehand(self._port, find)
-        return await self._contains(data, found or sought.encoded, level)
+        if (step := self._port.gathering.step) is not None:
+            step.expect(QueryOp.VALUES, [data, b"", PAGE_ROWS_MAX])
+            step.depend_on(partial(_concerns, data))
+        if await self._contains(data, sought.encoded, level):
+            return True
+        return await self._find_form(data, sought, level) is not None
 
     def _has_forms(self, sought: Sought) -> bool:
         """The state machine itself ignores the order of dicts, which is all that differs without a type."""

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, together
-from quorate.primitives.handles.ranges import Bounds, Items, Ranges, append, find_end, pop_end
+from quorate.primitives.handles.ranges import Bounds, Items, Ranges, append, count_as_step, find_end, pop_end
 from quorate.primitives.handles.ranges import Page as Page
 from quorate.primitives.handles.values import V
 from quorate.primitives.public import publish
@@ -192,6 +192,8 @@ class SortedMap(Map[V]):
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
         of :meth:`range`; :meth:`size` counts all entries without that."""
         bounds = Bounds.chosen(start, end, prefix)
+        if (step := self._port.gathering.step) is not None:
+            return await count_as_step(self._port, self._ref, bounds, step)
         pages = self._range(_key, bounds, None, False, read, values=False)
         return sum([len(page.items) async for page in pages])
 

@@ -6,7 +6,16 @@ from collections.abc import AsyncIterator
 
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel
-from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, append, find_end, pop_end
+from quorate.primitives.handles.ranges import (
+    Bounds,
+    Items,
+    Page,
+    Ranges,
+    append,
+    count_as_step,
+    find_end,
+    pop_end,
+)
 from quorate.primitives.public import publish
 from quorate.primitives.types.set.handle import Set
 from quorate.primitives.types.sorted_set.machine import SortedSetMachine
@@ -155,6 +164,8 @@ class SortedSet(Set):
     ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
         :meth:`range`; :meth:`size` counts all elements without that."""
+        if (step := self._port.gathering.step) is not None:
+            return await count_as_step(self._port, self._ref, Bounds.chosen(start, end, prefix), step)
         pages = self.pages(start, end, prefix=prefix, read=read)
         return sum([len(page.items) async for page in pages])
 

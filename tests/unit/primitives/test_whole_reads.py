@@ -73,7 +73,7 @@ async def test_nothing_is_removed_if_the_read_before_cannot_be_whole(shop: Toget
     await jobs.put("b", LARGE * 9)
     with pytest.raises(NotApplied, match="too much"):
         await shop.transact((jobs.get_many, ["a", "b"]), (jobs.clear,))
-    many: list[Any] = [*range(1000), "a"]
+    many: list[Any] = [*range(10_000), "a"]
     with pytest.raises(TooLarge, match="a later step changes"):
         await shop.transact((jobs.get_many, many), (jobs.clear,))
     assert list((await shop.transact((jobs.put, "c", 1), (jobs.get_many, many)))[1]) == ["a"]

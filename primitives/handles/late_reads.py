@@ -1,0 +1,115 @@
+"""The pages that a step reads after its transaction, because they did not fit into it.
+
+A transaction's reads show one moment, or fail. So a late page counts only if the partition's history shows no
+change to the step's data between the transaction's revision and the page's. That works at any feature level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from quorate.primitives.errors import BadPosition, Compacted, Deleted, TooLarge
+from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import PROGRESS, StreamEvent
+from quorate.primitives.types.election import machine as election
+from quorate.primitives.types.etcd import machine as etcd
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.position import Position, mark_of
+from quorate.primitives.wire.records import Answer
+
+_WITHOUT_EVENTS: Final = {
+    (election.ElectionMachine.TYPE, election.QueryOp.LEADERSHIP),
+    (etcd.EtcdMachine.TYPE, etcd.QueryOp.LEASES),
+}
+"""The reads of data that change without an event. Any write in the group counts as a change."""
+
+
+class LateReads:
+    """The late pages of one step, in all its partitions."""
+
+    __slots__ = ("_name", "_op", "_port", "_ref", "_spans")
+
+    def __init__(self, port: ClientPort, ref: Reference, op: int, name: str) -> None:
+        """``ref`` reaches only the primitive that the transaction has read, with the query ``op``."""
+        self._port: Final = port
+        self._ref: Final = ref
+        self._op: Final = op
+        self._name: Final = name
+        self._spans: Final[dict[int, tuple[int, int]]] = {}
+        """By partition that is still to check: the revisions of the transaction and of the last page."""
+
+    async def query(
+        self, op: int, args: list[Any], body: bytes, partition: int, since: int, is_overtaken: bool
+    ) -> Answer:
+        """Reads a page. ``since`` is the transaction's revision in that partition. ``is_overtaken``: a later
+        step has changed the partition."""
+        if is_overtaken:
+            raise self._too_large("a later step changes what it reads")
+        answer = await self._port.query(self._ref, op, args, body, partition=partition)
+        if answer is None:
+            raise self._too_large("its primitive was deleted meanwhile")
+        if answer.revision > since:
+            if (self._ref.type, self._op) in _WITHOUT_EVENTS:
+                raise self._too_large("its data may have changed meanwhile")
+            self._spans[partition] = since, answer.revision
+        return answer
+
+    async def check(self, matters: Callable[[StreamEvent], bool] | None) -> None:
+        """Raises TooLarge if the pages may show a later change. ``matters`` selects among those of keys."""
+        if any(matters is None or not event.key or matters(event) for event in await self._changes()):
+            raise self._too_large("its data changed meanwhile")
+
+    async def former_values(self, keys: Sequence[bytes]) -> dict[int, bytes | None]:
+        """Replaces :meth:`check` for a read of ``keys``: see ``many.former_values``."""
+        indexes = {key: at for at, key in enumerate(keys)}
+        former: dict[int, bytes | None] = {}
+        for event in await self._changes():
+            at = indexes.get(event.key)
+            if event.key and (at is None or at in former):
+                continue
+            # A session's entry is invisible for a while before its EXPIRED event.
+            if at is None or event.kind == EventKind.EXPIRED:
+                raise self._too_large("its entries were cleared or expired meanwhile")
+            former[at] = event.previous
+        return former
+
+    async def _changes(self) -> list[StreamEvent]:
+        """Takes the spans, and returns their events."""
+        spans = dict(self._spans)
+        self._spans.clear()
+        try:
+            return await self._events(spans) if spans else []
+        except (BadPosition, Compacted, Deleted) as error:
+            raise self._too_large("the history no longer shows what changed meanwhile") from error
+
+    async def _events(self, spans: dict[int, tuple[int, int]]) -> list[StreamEvent]:
+        async with self._port.watch(self._ref) as events:  # The other partitions need a start, too.
+            now = events.position
+        if now is None or now.primitive != self._ref.only:
+            raise self._too_large("its primitive was deleted meanwhile")
+        marks = [mark_of(spans[at][0]) if at in spans else mark for at, mark in enumerate(now.marks)]
+        start = Position(now.cluster, now.primitive, tuple(marks))
+        ends = [spans[at][1] if at in spans else 0 for at in range(now.partitions)]
+        end = Position.at(now.cluster, now.primitive, ends)
+        found: list[StreamEvent] = []
+        async with self._port.watch(self._ref, after=start, previous=True, progress=True) as events:
+            while not (events.position or start).covers(end):
+                event = await events.next()
+                if event.kind != PROGRESS and event.revision <= ends[event.partition]:
+                    found.append(event)
+        return found
+
+    def _too_large(self, reason: str) -> TooLarge:
+        return too_large(self._name, reason)
+
+
+async def known(answer: Answer) -> Answer:
+    """Returns a page that has come with the transaction."""
+    return answer
+
+
+def too_large(step: str, reason: str) -> TooLarge:
+    """The error for a read that cannot show one moment."""
+    return TooLarge(f"{step} reads more than fits into its transaction, and {reason}: read less at once")
