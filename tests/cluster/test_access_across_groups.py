@@ -13,6 +13,7 @@ from quorate.primitives.handles.steps import Step
 from quorate.primitives.types.etcd.machine import Op
 from quorate.primitives.types.etcd.machine_alarms import NO_SPACE
 from tests.helpers.audit_log import request_lines
+from tests.helpers.checked_entries import KINDS, CheckedEntry
 from tests.helpers.devprocess import free_port
 from tests.helpers.slot_order import names_in_slot_order
 from tests.helpers.waiting import GUARD_S, guard_each_wait
@@ -75,6 +76,21 @@ def test_each_step_needs_its_own_right_and_no_more(case, right):
         assert outcome((guarded.add, 1)) == ((2, 6) if right == "write" else "denied")
     stored = [case.root.counter(name).get(timeout=GUARD_S) for name in (case.partner, case.name)]
     assert stored == {None: [0, 5], "read": [1, 5], "write": [2, 6]}[right]
+
+
+@pytest.mark.parametrize("right", [None, "read"])
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_check_of_a_revision_needs_only_the_right_to_read(case, kind, role, right):
+    shards = case.root.shard_map()
+    revision = CheckedEntry(case.root, shards, kind, role).write(1)
+    with quorate.blocking.connect(case.url, tls=case.tls) as client:
+        entry = CheckedEntry(client, shards, kind, role)
+        if right:
+            assert entry.handle.check(*entry.key, revision=revision)
+            assert client.transact(entry.check(revision)) == (True,)
+            assert entry.count_if(revision) == (1, True)
+        with pytest.raises(quorate.ConditionFailed if right else quorate.PermissionDenied):
+            entry.count_if(0)
 
 
 @pytest.mark.parametrize("right", ["write", "admin"])

@@ -211,6 +211,26 @@ def test_a_transaction_across_groups_takes_checks_and_ends_grants(api, python):
     assert (python.map("done").get("a"), python.work_queue("jobs").stats().completed) == (1, 1)
 
 
+@pytest.mark.parametrize("service", ["Map", "SortedMap", "Value"])
+def test_a_failed_check_of_a_revision_is_not_applied_and_has_no_cause(api, service):
+    target, key = {"name": f"checked {service}"}, {} if service == "Value" else {"key": cbor("k")}
+
+    def outcome(revision, n=1):
+        add = packed("Counter.Add", target={"name": f"passed {service}"}, n=n)
+        check = packed(f"{service}.Check", target=target, revision=revision, **key)
+        try:
+            api.call("Client.Transact", {}, steps=[add, check], across_groups=True)
+        except Failed as failed:
+            return failed.error.kind, failed.error.index, failed.error.HasField("cause")
+        return "applied"
+
+    assert outcome(0) == "applied"
+    revision = api.call(f"{service}.{'Put' if key else 'Set'}", target, value=cbor(1), **key)
+    assert [api.call(f"{service}.Check", target, revision=at, **key) for at in (0, revision)] == [False, True]
+    assert (outcome(revision), outcome(0)) == ("applied", ("NotApplied", 1, False))
+    assert outcome(revision, 2**63 - 1) == ("NotApplied", 0, True)
+
+
 def test_a_step_of_two_kinds_is_refused_and_not_cut_to_one(api):
     both = {"put": {"key": cbor(1), "value": cbor(1)}, "get": {"key": cbor(1)}}
     request = encode("KvServiceTransactRequest", target=encode("KvTarget", name="k"), then=[both])

@@ -60,12 +60,14 @@ def state(client):
 
 
 @pytest.mark.parametrize("service", ["node", "proxy"])
-def test_a_lock_fences_a_task_and_its_results(command, cluster, client, service):
+def test_a_lock_or_a_revision_guards_the_other_steps(command, cluster, client, service):
     if service == "node":
         printed = run(command, f"{cluster.grpc_url}/{client.namespace}")
     else:
         printed = run_by_proxy(command, f"{cluster.url}/{client.namespace}")
-    assert printed == ["true", "not applied 2", "invalid", "applied", "1 false", "applied", "not applied 1"]
+    fenced, checked = printed[:7], printed[7:]
+    assert checked == ["true false", "applied", "not applied 2", "not applied 0", "failed 1"]
+    assert fenced == ["true", "not applied 2", "invalid", "applied", "1 false", "applied", "not applied 1"]
     assert state(client) == ({"alice": 7, "bob": 3}, 2, 1)
 
 

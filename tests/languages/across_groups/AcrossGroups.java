@@ -9,7 +9,7 @@ public class AcrossGroups {
             call.run();
             return "applied";
         } catch (NotAppliedException error) {
-            return "not applied " + error.index();
+            return (error.getCause() == null ? "not applied " : "failed ") + error.index();
         } catch (InvalidArgumentException error) {
             return "invalid";
         }
@@ -40,6 +40,20 @@ public class AcrossGroups {
             System.out.println(outcome(() -> client.transact(releasing, across)));
             var fenced = List.of(accounts.put("bob", 0), grant.step().check());
             System.out.println(outcome(() -> client.transact(fenced, across)));
+
+            var texts = client.map("texts", String.class, String.class);
+            var ranks = client.sortedMap("ranks", String.class, Integer.class).step();
+            var mode = client.value("mode", Integer.class).step();
+            texts.put("a", "text");
+            var entry = texts.entry("a").orElseThrow();
+            System.out.println(texts.check("a", entry.revision()) + " " + texts.check("a", 0));
+            var unchanged = texts.step().check("a", entry.revision());
+            var met = List.of(unchanged, ranks.check("a", 0), mode.check(0), mode.set(1));
+            System.out.println(outcome(() -> client.transact(met, across)));
+            var unmet = List.of(count, unchanged, mode.check(0));
+            System.out.println(outcome(() -> client.transact(unmet, across)));
+            System.out.println(outcome(() -> client.transact(ranks.check("a", 1))));
+            System.out.println(outcome(() -> client.transact(unchanged, texts.step().increment("a"))));
         }
     }
 }

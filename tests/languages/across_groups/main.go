@@ -19,7 +19,11 @@ func must[T any](it T, err error) T {
 func report(err error) {
 	var own *quorate.Error
 	if errors.Is(err, quorate.ErrNotApplied) && errors.As(err, &own) {
-		fmt.Println("not applied", own.Index)
+		if own.Cause == nil {
+			fmt.Println("not applied", own.Index)
+		} else {
+			fmt.Println("failed", own.Index)
+		}
 	} else if errors.Is(err, quorate.ErrInvalidArgument) {
 		fmt.Println("invalid")
 	} else {
@@ -54,4 +58,16 @@ func main() {
 	fmt.Println(must(count.Result()), task.Valid())
 	report(client.TransactAcrossGroups(ctx, grant.Step().Release(), count))
 	report(client.TransactAcrossGroups(ctx, accounts.Put("bob", 0), grant.Step().Check()))
+
+	texts := quorate.MapOf[string, string](client, "texts")
+	ranks := quorate.SortedMapOf[string, int](client, "ranks").Step()
+	mode := quorate.ValueOf[int](client, "mode").Step()
+	must(texts.Put(ctx, "a", "text"))
+	entry, _, err := texts.Entry(ctx, "a")
+	fmt.Println(must(texts.Check(ctx, "a", must(entry, err).Revision)), must(texts.Check(ctx, "a", 0)))
+	unchanged := texts.Step().Check("a", entry.Revision)
+	report(client.TransactAcrossGroups(ctx, unchanged, ranks.Check("a", 0), mode.Check(0), mode.Set(1)))
+	report(client.TransactAcrossGroups(ctx, count, unchanged, mode.Check(0)))
+	report(client.Transact(ctx, ranks.Check("a", 1)))
+	report(client.Transact(ctx, unchanged, texts.Step().Increment("a")))
 }

@@ -13,6 +13,7 @@ import trio
 import quorate
 from quorate.shards.node import maintenance
 from quorate.shards.node import quotas as quotas_module
+from tests.helpers.checked_entries import KINDS, ROLES, CheckedEntry
 from tests.helpers.devprocess import free_port
 from tests.helpers.slot_order import names_in_slot_order
 from tests.helpers.waiting import GUARD_S, guard_each_wait
@@ -81,6 +82,23 @@ async def test_a_namespace_at_its_quota_takes_no_new_keys_until_some_are_removed
         await accepted(lambda: carts.put("new", "is taken"))
         await others.admin("quota-set", "shop", 0)
         assert (await others.admin("quotas"))["quotas"] == []
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("counts_soon")
+@pytest.mark.parametrize("kind", KINDS)
+async def test_revisions_are_checked_at_a_quota(tmp_path: Path, kind: str) -> None:
+    async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
+        entries = [CheckedEntry(shop, await shop.shard_map(), kind, role) for role in ROLES]
+        for entry in entries:
+            await entry.count_if(await entry.write(1))
+        await shop.admin("quota-set", "shop", 1)
+        with pytest.raises(quorate.QuotaExceeded):
+            for size in range(100_000):
+                await entries[0].write(bytes(size))
+        for entry in entries:
+            check = entry.check((await entry.read()).revision)
+            assert (await entry.transact(check, (entry.counter.get,)))[0]
 
 
 @pytest.mark.usefixtures("counts_soon")

@@ -105,6 +105,22 @@ def test_a_command_that_also_stores_is_refused_and_told_what_makes_room(
         check(table, TYPES[type_], op, args, body)
 
 
+@pytest.mark.parametrize("op", [CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT])
+@pytest.mark.parametrize("name", ["map", "sorted_map", "value"])
+def test_the_check_of_a_revision_needs_level_15_and_no_space(name: str, op: int) -> None:
+    (query,) = (at for at, one in OPERATIONS[TYPES[name]].queries.items() if one.is_condition)
+    part = Part(
+        PRIMITIVE.revision, TYPES[name], query, PartKind.QUERY, [0] if name == "value" else [KEY, 0], b""
+    )
+    args, body = [] if op == CatalogOp.TRANSACT else [1, 1, 1, 0], encode_parts([part])
+    asked = Command(bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, op, (), args, body)
+    table = full_table()
+    check_command(encode_command(asked), asked, table)
+    table.level = 14
+    with pytest.raises(Refused, match="needs level 15"):
+        check_command(encode_command(asked), asked, table)
+
+
 def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -> None:
     def transact(table: PartitionTable, *parts: Part, slot: int = PRIMITIVE.slot) -> None:
         asked = Command(

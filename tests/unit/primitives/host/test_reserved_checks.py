@@ -1,0 +1,37 @@
+"""A prepared check of a revision holds until its transaction is finished."""
+
+import pytest
+
+from quorate.primitives.errors import Code
+from tests.unit.primitives.host.test_across import ONE, OTHER, K, Stage
+
+
+@pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.parametrize("name", ["map", "sorted_map", "value"])
+def test_a_check_reserves_its_key_and_no_other(name, exists):
+    stage, key = Stage(name), () if name == "value" else (K,)
+    write = stage.part(name, "PUT" if key else "SET", *key, body=ONE)
+    revision = stage.send(write).revision if exists else 0
+    assert stage.prepare(stage.part(name, "HAS_REVISION", *key, revision + 1)) is None
+    assert stage.leftovers() == []
+    finish = stage.prepare(stage.part(name, "HAS_REVISION", *key, revision))
+    stage.group.reload()
+    assert stage.send(write).code == Code.OUT_OF_ORDER
+    if key:
+        assert stage.send(stage.part(name, "CLEAR")).code == Code.OUT_OF_ORDER
+        assert stage.send(stage.part(name, "PUT", OTHER, body=ONE)).code == Code.OK
+    assert finish().code == Code.OK
+    assert stage.send(write).code == Code.OK
+
+
+@pytest.mark.parametrize("ending", ["ttl", "session"])
+@pytest.mark.parametrize("name", ["map", "sorted_map"])
+def test_a_checked_entry_ends_only_after_the_transaction(name, ending):
+    stage, lifetime = Stage(name), (10, 0, 0) if ending == "ttl" else (0, 16, 0)
+    revision = stage.send(stage.part(name, "PUT", K, *lifetime, body=ONE)).revision
+    finish = stage.prepare(stage.part(name, "HAS_REVISION", K, revision))
+    stage.group.expire(stage.bob)
+    stage.group.advance(100)
+    assert finish().code == Code.OK
+    assert stage.leftovers() == []
+    assert stage.send(stage.part(name, "HAS_REVISION", K, 0)).code == Code.OK
