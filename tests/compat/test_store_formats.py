@@ -22,6 +22,7 @@ from tests.compat import (
     state_of_level_12,
     state_of_level_13,
     state_of_level_14,
+    state_of_level_15,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -162,3 +163,10 @@ def test_a_store_of_level_14_opens_and_its_export_names_the_damaged_tables(tmp_p
     assert exported.returncode == 0
     (warning,) = [line for line in exported.stderr.splitlines() if "warning" in line]
     assert "state machine 'damaged'," in warning and ": sums." in warning
+
+
+@pytest.mark.slow
+def test_a_store_of_level_15_replays_its_checks_and_counts_a_ttl_from_the_commit(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_15.tar.xz", tmp_path)
+    with state_of_level_14.serving(tmp_path / "data") as url:
+        trio.run(state_of_level_15.check, url)

@@ -23,7 +23,14 @@ async def begin_to_set(client, values, *, commits):
     counters = {name: client.counter(name) for name in values}
     for counter in counters.values():
         await counter.get()
-    steps = running_steps(client, [step(counters[name].set, value) for name, value in values.items()], True)
+    await begin_steps(
+        client, [step(counters[name].set, value) for name, value in values.items()], commits=commits
+    )
+
+
+async def begin_steps(client, given, *, commits):
+    """The same for any steps in two slots, whose primitives the client has used."""
+    steps = running_steps(client, given, True)
     begin(steps)
     first, last = divide(client, waiting(steps)).encoded
     ticket = [next(_NUMBERS), (await client.shard_map()).epochs[last.slot], _LATE_REVISION]
