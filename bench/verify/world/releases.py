@@ -14,21 +14,26 @@ from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.layout import HOST_ID, PREFIX, HostTable
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.levels import (
     LEVEL,
     LEVEL_MIN,
     LEVEL_OF_ACCESS,
     LEVEL_OF_AUTO_GROUPS,
     LEVEL_OF_CHANGES,
+    LEVEL_OF_CLAIMS,
     LEVEL_OF_COPIES,
     LEVEL_OF_DRAINS,
+    LEVEL_OF_HOLDS,
     LEVEL_OF_LARGE_KEY_SPACES,
     LEVEL_OF_MACHINES,
+    LEVEL_OF_RESERVATIONS,
     LEVEL_OF_SUCCESSION,
     LEVEL_OF_TRACES,
     LEVEL_OF_UNDELIVERED,
     LEVEL_OF_WITHDRAWALS,
 )
+from quorate.primitives.wire.attempt_records import NodeOp
 from quorate.primitives.wire.codec import unpack
 from quorate.primitives.wire.ids import GROUP_SLOT, NodeId
 from quorate.primitives.wire.records import (
@@ -46,6 +51,7 @@ from quorate.primitives.wire.records import (
     decode_record,
     level_of_entry,
 )
+from quorate.primitives.wire.transaction_records import PartKind
 from quorate.raftgroup.types import Entry, EntryKind
 from quorate.shards.replica.messages.wire import SECTION_HEADER_BYTES, SectionKind
 from quorate.shards.replica.system import machine
@@ -72,13 +78,16 @@ _SECTIONS: Final = {
     SectionKind.WITHDRAWN: LEVEL_OF_WITHDRAWALS,
     SectionKind.ROOM: LEVEL_OF_COPIES,
     SectionKind.DELAYS: LEVEL_OF_DRAINS,
+    **dict.fromkeys(range(SectionKind.CLAIM, SectionKind.SPARE + 1), LEVEL_OF_CLAIMS),
 }
 _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
     HOST_ID: {
         **dict.fromkeys(range(HostTable.META, HostTable.HISTORY + 1), LEVEL_MIN),
         **dict.fromkeys(range(HostTable.FROZEN, HostTable.CLAIMED + 1), LEVEL_OF_CHANGES),
         HostTable.DIGEST: LEVEL_OF_MACHINES,
+        HostTable.MARK: LEVEL_OF_HOLDS,
         HostTable.UNSENT: LEVEL_OF_UNDELIVERED,
+        **dict.fromkeys(range(HostTable.RESERVATION, HostTable.PAUSE + 1), LEVEL_OF_RESERVATIONS),
     },
     SYSTEM_ID: {
         **dict.fromkeys(range(machine.CLUSTER, machine.SLOT_TABLE + 1), LEVEL_MIN),
@@ -140,7 +149,11 @@ def level_of_record(data: bytes) -> int:
     """The level that a node must know to apply the record."""
     record = decode_record(data)
     if isinstance(record, Command):
-        return _level_of_command(record.type, record.op, record.args)
+        level = _level_of_command(record.type, record.op, record.args)
+        for part in steps_of(record.op, record.body) if has_steps(record.type, record.op) else []:
+            if part.kind == PartKind.QUERY and (query := OPERATIONS[part.type].queries[part.op]).is_condition:
+                level = max(level, query.level)
+        return level
     if isinstance(record, CommandBatch):
         return max(_level_of_command(record.type, record.op, args) for args in record.args)
     if isinstance(record, Open):
@@ -153,6 +166,8 @@ def level_of_record(data: bytes) -> int:
         return LEVEL_OF_SUCCESSION
     if isinstance(record, EndSession) and record.slot != GROUP_SLOT:
         return LEVEL_OF_CHANGES
+    if isinstance(record, Internal) and record.type == Type.CATALOG:
+        return LEVEL_OF_RESERVATIONS if record.op <= NodeOp.RESUME else LEVEL
     if isinstance(record, Internal) and record.type == Type.SYSTEM:
         if record.op == SystemOp.LEVEL:
             return int(record.args[0])
