@@ -165,8 +165,8 @@ def transaction() -> Iterator[str]:
     yield paragraph(
         """`get_many` also reads keys afterwards if they exceed the arguments of all steps. It takes the
         values of changed keys from the history, so a put or a removal does not fail it, but `clear` or an
-        expiry does. An election's candidates and an etcd key space's leases have no history: a large read of
-        them fails after any write in their Raft group."""
+        expiry does. An election's candidates and an etcd key space's leases have no history. If they
+        exceed the results of all steps, any write in their Raft group fails the read."""
     )
     yield paragraph(
         f"""A large read also fails if a later step changes the same primitive. From feature level

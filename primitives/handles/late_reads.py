@@ -23,7 +23,8 @@ _WITHOUT_EVENTS: Final = {
     (election.ElectionMachine.TYPE, election.QueryOp.LEADERSHIP),
     (etcd.EtcdMachine.TYPE, etcd.QueryOp.LEASES),
 }
-"""The reads of data that change without an event. Any write in the group counts as a change."""
+"""The reads of data that change without an event. Any write in the group counts as a change, so they avoid
+late pages by ``many.with_all_pages``."""
 
 
 class LateReads:

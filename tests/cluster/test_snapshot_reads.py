@@ -223,7 +223,7 @@ async def test_pages_that_exceed_the_results_come_later(scene):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["election", "etcd"])
-async def test_a_read_without_history_needs_a_quiet_group(scene, kind):
+async def test_a_read_without_history_has_all_pages_in_the_transaction(scene, kind):
     handle = getattr(scene.place, kind)("p")
     async with trio.open_nursery() as nursery:
         if kind == "etcd":
@@ -235,7 +235,6 @@ async def test_a_read_without_history_needs_a_quiet_group(scene, kind):
             while len(candidates := (await handle.leadership()).candidates) < 6:
                 pass
             read, write = handle.leadership, partial(handle.promote, candidates[-1].id)
-        assert await scene.race(trio.lowlevel.checkpoint, step(read)) == (await read(),)
-        with pytest.raises(TooLarge, match="may have changed"):
-            await scene.race(write, step(read))
+        before = await read()
+        assert await scene.race(write, step(read)) == (before,) != (await read(),)
         nursery.cancel_scope.cancel()

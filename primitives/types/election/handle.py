@@ -23,6 +23,7 @@ from quorate.primitives.handles.handle import (
     check_revision,
 )
 from quorate.primitives.handles.holding import Fence
+from quorate.primitives.handles.many import Query, with_all_pages
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -280,10 +281,14 @@ class Election(WatchedHandle, Generic[V]):
     async def leadership(self, *, read: ReadLevel | None = None) -> Leadership[V]:
         """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
         candidates and 256 KiB, each atomically."""
+        query = partial(self._port.query, self._ref, read=read or self._read)
+        return await with_all_pages(self._port, self._read_leadership, query)
+
+    async def _read_leadership(self, query: Query) -> Leadership:
         candidates: list[Candidate] = []
         after = b""
         while True:
-            answer = await self._port.query(self._ref, QueryOp.LEADERSHIP, [after], read=read or self._read)
+            answer = await query(QueryOp.LEADERSHIP, [after], b"")
             if answer is None:
                 return _NOBODY
             (length,) = LENGTH.unpack_from(answer.result)

@@ -11,6 +11,7 @@ from quorate.primitives.errors import Code, CommandRefused, Compacted
 from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, check_revision
 from quorate.primitives.handles.lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
+from quorate.primitives.handles.many import with_all_pages
 from quorate.primitives.handles.watch import BUFFER_BYTES
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -292,7 +293,8 @@ class Etcd(WatchedHandle):
 
     async def leases(self, *, read: ReadLevel | None = None) -> list[int]:
         """Returns the ids of all leases."""
-        return await read_leases(partial(ask, self._port, self._ref, read=read or self._read))
+        query = partial(ask, self._port, self._ref, read=read or self._read)
+        return await with_all_pages(self._port, read_leases, query)
 
     async def lease_keys(self, lease: int, *, read: ReadLevel | None = None) -> list[bytes]:
         """Returns the keys of the entries that end with the lease, in order."""
