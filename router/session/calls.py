@@ -15,6 +15,7 @@ from quorate.primitives.errors import (
     UpgradeNeeded,
 )
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, SlotId
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import (
@@ -251,6 +252,17 @@ class Call:
         """
         return self.deferred and self.type != Type.CATALOG and (not self.body or self.type == Type.ELECTION)
 
+    @property
+    def may_await_grant(self) -> bool:
+        """Whether the group may apply this command, and answer it only after another call. The other deferred
+        commands are transactions and writes whose effect the client can give back."""
+        return self.deferred and (not self.body or self.type == Type.ELECTION or self.type == Type.GROUP)
+
+    @property
+    def is_finish(self) -> bool:
+        """Whether this query ends a reservation."""
+        return self.type == Type.CATALOG and self.op == CatalogOp.FINISH
+
     def unwrap(self) -> Answer | None:
         """Returns a finished call's answer, or raises its error."""
         if self.error is not None:
@@ -456,8 +468,19 @@ class QueryQueue(CallQueue):
     def is_waiting(self) -> bool:
         return bool(self._asked)
 
-    def take(self) -> Call | None:
-        """Returns the next query to send; None if there is none."""
+    def put_back(self, calls: list[Call]) -> None:
+        """Puts queries at the front, in order. FINISHes stay ahead of reads, which may wait for them."""
+        ahead = [call for call in calls if call.is_finish]
+        while (first := self.first()) is not None and first.is_finish:
+            ahead.append(first)
+            self.pop()
+        for call in reversed(ahead + [call for call in calls if not call.is_finish]):
+            self.push_front(call)
+
+    def take(self, has_room: bool) -> Call | None:
+        """Returns the next query to send, if any. Only a FINISH needs no room in the window."""
+        if not has_room and ((first := self.first()) is None or not first.is_finish):
+            return None
         call = self.pop()
         if call is not None:
             self._asked[call] = None
@@ -488,9 +511,9 @@ class QueryQueue(CallQueue):
     def ask_again(self) -> None:
         """Puts all sent and unanswered queries back at the front of the queue, so that they are sent again,
         possibly to another node."""
-        for call in reversed(self._asked):
+        for call in self._asked:
             call.forget_request()
-            self.push_front(call)
+        self.put_back(list(self._asked))
         self._asked.clear()
 
 

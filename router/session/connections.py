@@ -1,4 +1,12 @@
-"""Which connections to open and close, and the requests that leave on each."""
+"""Which connections to open and close, and the requests that leave on each.
+
+A connection's *window* limits its unanswered bytes. Calls that wait can fill it, so the rule is that a full
+window never holds back what they wait for:
+
+- A wait for a grant may need any other call. It leaves the window once the node has read it.
+- A wait for reserved data needs a FINISH, and first the attempt's commands in other slots. So FINISH always
+  passes, as do keepalives and the requests of registrations. :meth:`Outgoing.may_pass` decides on commands.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +15,7 @@ from typing import Any, Final, Protocol
 
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.primitives.wire.limits import SHARED_FRAME_BYTES_MAX
+from quorate.primitives.wire.limits import LARGE_BYTES, SHARED_FRAME_BYTES_MAX
 from quorate.router.session.calls import Call, Trace
 from quorate.router.session.routes import NodeLink, Routes, replica_nodes
 from quorate.router.session.settings import Random, SessionSettings
@@ -27,6 +35,8 @@ REFRESH_MS: Final = 30_000
 """The client asks for a newer shard map this often. Otherwise it might know only nodes that are gone."""
 FAR_MS: Final = 60_000
 """The client checks its timers at least this often."""
+_WINDOWS_MAX: Final = 4
+"""No command passes while the unanswered bytes would fill this many windows."""
 
 
 class RequestSource(Protocol):
@@ -45,7 +55,7 @@ class RequestSource(Protocol):
 class Outgoing:
     """Collects the requests that leave on one connection at the next poll."""
 
-    __slots__ = ("_connections", "_link", "_parts", "_size", "_traces")
+    __slots__ = ("_busy", "_connections", "_last_busy", "_link", "_parts", "_size", "_traces")
 
     def __init__(self, connections: Connections, link: NodeLink) -> None:
         self._connections: Final = connections
@@ -55,6 +65,27 @@ class Outgoing:
         self._size = 0
         self._traces: list[list[Any]] = []
         """The request id and the trace context of each traced call in the frame."""
+        self._busy: set[int] | None = None
+        """The slots that have commands in the window; None until the window is full."""
+        self._last_busy = -1
+
+    @property
+    def has_room(self) -> bool:
+        return self._link.inflight_bytes < self._connections.settings.link_bytes_max
+
+    def may_pass(self, call: Call) -> bool:
+        """Whether a slot's next command may be sent although the window is full.
+
+        Each slot may have one command under way, since its later ones would only wait behind that. A large
+        one must also lie beyond all busy slots, which keeps the excess small. That suffices, because attempts
+        take slots in ascending order, except for the small shares of locks."""
+        busy, link = self._busy, self._link
+        if busy is None:
+            busy = self._busy = {one.slot for one in link.requests.values() if link.counts_command(one)}
+            self._last_busy = max(busy, default=-1)
+        if link.inflight_bytes >= _WINDOWS_MAX * self._connections.settings.link_bytes_max:
+            return False
+        return call.slot not in busy if call.size < LARGE_BYTES else call.slot > self._last_busy
 
     def add(self, group: GroupId, call: Call, record: bytes) -> bool:
         """Queues ``record``, the encoded request of ``call``, for sending. Returns whether the connection is
@@ -62,7 +93,7 @@ class Outgoing:
         request = self._begin(group, record, 1)
         self._track(call, request, request)
         call.batch_size = 1
-        return self._link.inflight_bytes < self._connections.settings.link_bytes_max
+        return self.has_room
 
     def add_batch(self, group: GroupId, calls: list[Call], record: bytes) -> bool:
         """Queues ``record``, which encodes all of ``calls``, as one request. The calls get consecutive
@@ -72,7 +103,7 @@ class Outgoing:
         for at, call in enumerate(calls):
             self._track(call, first + at, first)
         calls[0].batch_size = len(calls)
-        return self._link.inflight_bytes < self._connections.settings.link_bytes_max
+        return self.has_room
 
     def _begin(self, group: GroupId, record: bytes, calls: int) -> int:
         """Adds a record to the current frame, and reserves a request id for each of its ``calls`` calls.
@@ -90,6 +121,9 @@ class Outgoing:
 
     def _track(self, call: Call, request: int, first: int) -> None:
         self._link.track(call, request)
+        if self._busy is not None and self._link.counts_command(call):
+            self._busy.add(call.slot)
+            self._last_busy = max(self._last_busy, call.slot)
         if call.trace is not None:
             self._announce(first, call.trace)
 
@@ -195,14 +229,17 @@ class Connections:
     def fill(self, now_ms: int, group: RequestSource, link: NodeLink) -> bool:
         """Queues the waiting requests of ``group`` for sending on ``link``. Returns False if the connection
         has reached its limit of unanswered bytes, so that some may be left."""
-        if link.inflight_bytes >= self.settings.link_bytes_max:
-            return False
         link.expect_reply(now_ms)
         self.wake_by(now_ms, now_ms + self.settings.probe_ms)
         outgoing = self._outgoing.get(link.connection)
         if outgoing is None:
             outgoing = self._outgoing[link.connection] = Outgoing(self, link)
-        return group.add_requests(now_ms, outgoing)
+        if group.add_requests(now_ms, outgoing):
+            return True
+        if link.unread_waits and not link.maps_due:  # The reply tells that the node has read them.
+            outgoing.cut()
+            self.request_map(now_ms, link, if_newer=True)
+        return False
 
     def ask_map(self, now_ms: int, link: NodeLink) -> None:
         """Requests the shard map, unless a request is under way."""

@@ -170,8 +170,10 @@ class SessionCore:
         Raises :class:`Overloaded` if too many calls are under way, and :class:`TooLarge` if the arguments are
         over their limit.
         """
-        call = self._dispatcher.make(CallKind.COMMAND, ref, op, args, body, key, partition)
-        call.create, call.deferred, call.carry_on, call.token = True, deferred, carry_on, token
+        call = self._dispatcher.make(
+            CallKind.COMMAND, ref, op, args, body, key, partition, deferred=deferred, carry_on=carry_on
+        )
+        call.create, call.token = True, token
         return self._dispatcher.start(now_ms, call)
 
     def query(
@@ -496,7 +498,7 @@ class SessionCore:
                 self._cluster.on_map(now_ms, items, blob)
                 self.node_requests.map_came(link)
                 if not link.maps_due:
-                    link.has_read(link.before_map)
+                    link.map_came()
                 self._confirm_awaiting(now_ms)  # Only now: the moved slots have left their registrations.
             elif kind == FrameKind.KEEPALIVE_REPLY:
                 follows = MOVES in link.protocol.negotiated.features

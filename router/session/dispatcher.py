@@ -26,6 +26,8 @@ class Dispatcher:
         "_bytes",
         "_calls",
         "_deferred",
+        "_deferred_bytes",
+        "_deferred_calls",
         "_inherited",
         "_reads",
         "_started",
@@ -60,6 +62,8 @@ class Dispatcher:
         self._started = 0
         self._deferred: Final[dict[tuple[str, str, bytes | None], int]] = {}
         """The number of deferred calls under way, by namespace, name and key."""
+        self._deferred_calls = self._deferred_bytes = 0
+        """Their totals."""
         self._inherited: Final[dict[int, tuple[int, int]]] = {}
         """For each moved slot, two revisions as of when the client learned of the move: the highest that it
         had seen from the slot's previous group, and the highest from its new group."""
@@ -73,6 +77,9 @@ class Dispatcher:
         body: bytes = b"",
         key: bytes | None = None,
         partition: int | None = None,
+        *,
+        deferred: bool = False,
+        carry_on: bool = False,
     ) -> Call:
         """Creates a user's call. Raises :class:`Overloaded` if too many calls are under way, and
         :class:`TooLarge` if the arguments or the body are over their limit."""
@@ -83,13 +90,20 @@ class Dispatcher:
             raise TooLarge(f"a request of {len(body)} bytes; at most {BODY_BYTES_MAX} are carried")
         call = Call(kind, ref.type, op, packed, body)
         call.ref, call.key, call.partition = ref, key, partition or 0
+        call.deferred, call.carry_on = deferred, carry_on
         return self.admit(call)
 
     def admit(self, call: Call) -> Call:
         """Checks the client's limits on unfinished calls, and returns ``call`` unchanged. Raises
-        :class:`Overloaded` if the call would exceed them."""
-        settings = self.context.settings
-        if self._calls >= settings.calls_max or self._bytes + call.size > settings.call_bytes_max:
+        :class:`Overloaded` if the call would exceed them.
+
+        Deferred calls may be waiting for any plain one, so they do not count against it. A call that carries
+        on, such as a release, has twice the room."""
+        settings, calls, size = self.context.settings, self._calls, self._bytes + call.size
+        if not call.deferred:
+            calls, size = calls - self._deferred_calls, size - self._deferred_bytes
+        times = 2 if call.carry_on else 1
+        if calls >= times * settings.calls_max or size > times * settings.call_bytes_max:
             raise Overloaded(f"this client has {self._calls} calls with {self._bytes} bytes under way")
         return call
 
@@ -106,6 +120,8 @@ class Dispatcher:
             if count >= self.context.settings.deferred_a_thing_max:
                 raise Overloaded(f"this client has {count} calls that wait for {shown_name(ref.name)}")
             self._deferred[wait_key] = count + 1
+            self._deferred_calls += 1
+            self._deferred_bytes += call.size
         self._started = call.serial = self._started + 1
         self.count(call)
         if call.kind == CallKind.COMMAND:
@@ -124,6 +140,8 @@ class Dispatcher:
         ref = call.ref
         if call.deferred and ref is not None:
             wait_key = (ref.namespace, ref.name, call.key)
+            self._deferred_calls -= 1
+            self._deferred_bytes -= call.size
             left = self._deferred.pop(wait_key, 0) - 1
             if left > 0:
                 self._deferred[wait_key] = left

@@ -278,16 +278,14 @@ class FormerMoves:
         as one."""
         return any(moved.is_shared and moved.is_in_use for moved in self.moved_in.values())
 
-    def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the pending requests of the slots that moved into this group to ``outgoing``. Returns False if
-        it stopped because that connection has reached its limit of unanswered bytes."""
+    def add_requests(self, now_ms: int, outgoing: Outgoing) -> None:
+        """Adds the pending requests of the slots that moved into this group to ``outgoing``."""
         for moved in self.moved_in.values():
             if not moved.has_work:
                 continue
             moved.probe()
-            if not (moved.add_control_requests(now_ms, outgoing) and moved.add_commands(now_ms, outgoing)):
-                return False
-        return True
+            moved.add_control_requests(now_ms, outgoing)
+            moved.add_commands(now_ms, outgoing)
 
     def take_over(self, now_ms: int, slot: int, previous: FormerMoves) -> list[Call]:
         """Takes over the client's commands and lease for a slot that moved here from the group of

@@ -142,7 +142,10 @@ class GroupSession(Pace):
         self.used_ms = now_ms
         call.group = self.group
         if call.kind == CallKind.QUERY:
-            self.queries.push(call)
+            if call.is_finish:
+                self.queries.push_front(call)
+            else:
+                self.queries.push(call)
             return
         commands = self.commands_of(call.slot)
         commands.add(call)
@@ -231,20 +234,20 @@ class GroupSession(Pace):
             self._former_moves.join_moved(now_ms)
         if self.own.renew(now_ms, joins.needs_registration):
             self._former_moves.end_shared()
-        if not self.own.add_control_requests(now_ms, outgoing):
-            return False
+        self.own.add_control_requests(now_ms, outgoing)
         if self._context.has_moved:
             joins.take_unjoined()
-        if joins.active and not joins.add_requests(now_ms, outgoing):
-            return False
-        while (query := self.queries.take()) is not None:
+        if joins.active:
+            joins.add_requests(now_ms, outgoing)
+        has_room = outgoing.has_room
+        while (query := self.queries.take(has_room)) is not None:
             self.sent(now_ms, query)
             record = self._encoder.encode(query, self._context.epoch(query.slot))
-            if not outgoing.add(self.group, query, record):
-                return False
-        if self.moved_in and not self._former_moves.add_requests(now_ms, outgoing):
-            return False
-        return self.own.add_commands(now_ms, outgoing)
+            has_room = outgoing.add(self.group, query, record)
+        if self.moved_in:
+            self._former_moves.add_requests(now_ms, outgoing)
+        self.own.add_commands(now_ms, outgoing)
+        return outgoing.has_room
 
     def drop_query(self, call: Call, answer: Answer, error: Exception) -> None:
         self.queries.settle(call)
@@ -396,8 +399,7 @@ class GroupSession(Pace):
             pipeline = commands.pipelines.get(slot)
             if pipeline is not None:
                 commands.rewind_pipeline(pipeline)
-        for query in reversed(self._refused_queries.drain()):
-            self.queries.push_front(query)
+        self.queries.put_back(self._refused_queries.drain())
 
     def map_changed(self, now_ms: int, shard_map: ShardMap, moved: frozenset[int]) -> list[Call]:
         """Adjusts the group's keepalives and calls to a new shard map. Returns the queries of slots that

@@ -263,10 +263,9 @@ class Joins(SlotCommands):
                 own.hold_back(slot)
                 self._begin(own.pipelines.pop(slot))
 
-    def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
+    def add_requests(self, now_ms: int, outgoing: Outgoing) -> None:
         """Adds to ``outgoing``, a connection's send buffer, the requests that attach moved slots to the
-        client's registration, or that release their grants when the client closes. Returns False if it
-        stopped because the connection has reached its limit of unanswered bytes."""
+        client's registration, or that release their grants when the client closes."""
         own = self._own
         for slot in list(self.active):
             join = self._joins[slot]
@@ -289,9 +288,7 @@ class Joins(SlotCommands):
             del self.active[slot]
             if call.link is None:
                 self._pace.sent(now_ms, call)
-                if not outgoing.add(self.group, call, self._record(call)):
-                    return False
-        return True
+                outgoing.add(self.group, call, self._record(call))
 
     def _join_request(self, pipeline: Pipeline) -> Call:
         call = Call(CallKind.JOIN, Type.SESSION, SessionOp.JOIN, pack([pipeline.incarnation]), b"")

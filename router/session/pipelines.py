@@ -143,6 +143,13 @@ class Pipeline:
     def is_sendable(self, window: int) -> bool:
         return bool(self._resend) or (len(self.waiting) > 0 and len(self.plain) < window)
 
+    def first(self) -> Call | None:
+        """Returns the command whose turn it is, and leaves it in place."""
+        for sent in self._resend:
+            if not sent.answered:
+                return sent
+        return self.waiting.first()
+
     def next(self, window: int) -> Call | None:
         """Returns the slot's next command to send, and gives a new command its sequence number. Retries come
         first.
@@ -190,6 +197,11 @@ class Pipeline:
                 break
             calls.append(other)
         return calls
+
+    def take_one(self, window: int) -> list[Call]:
+        """Like :meth:`take`, but makes no batch."""
+        call = self.next(window)
+        return [] if call is None else [call]
 
     def send_withdrawals(self) -> None:
         """Numbers the withdrawals at the head of the queue, so that they are sent even while the window

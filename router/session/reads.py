@@ -50,16 +50,15 @@ class GroupReads:
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
         seen = self.session.seen
-        while (call := self.waiting.pop()) is not None:
+        while outgoing.has_room and (call := self.waiting.pop()) is not None:
             call.sends += 1
             wanted = _replica_read(call)
             wanted.min_revision = max(seen, wanted.bound) if call.read == Read.CAUSAL else seen
             bound = wanted.bound if call.read == Read.STALE else wanted.min_revision
             self.asked[call] = now_ms
             record = self._encoder.encode(call, self._context.epoch(call.slot), bound)
-            if not outgoing.add(self.group, call, record):
-                return False
-        return True
+            outgoing.add(self.group, call, record)
+        return outgoing.has_room
 
     def requeue(self, link: NodeLink) -> None:
         """Queues the queries of a lost connection again."""

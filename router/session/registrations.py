@@ -241,31 +241,29 @@ class Registration(SlotCommands):
             return True
         return False
 
-    def add_control_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
+    def add_control_requests(self, now_ms: int, outgoing: Outgoing) -> None:
         """Adds the pending requests that begin or end the registration to ``outgoing``, a connection's send
-        buffer. Returns False if that brought the connection to its limit of unanswered bytes."""
-        return self._add_control_request(now_ms, self._register_request, outgoing) and (
-            self._add_control_request(now_ms, self._end_request, outgoing)
-        )
+        buffer."""
+        for call in (self._register_request, self._end_request):
+            if call is not None and call.link is None:
+                self._pace.sent(now_ms, call)
+                outgoing.add(self.group, call, call.body)
 
-    def _add_control_request(self, now_ms: int, call: Call | None, outgoing: Outgoing) -> bool:
-        if call is None or call.link is not None:
-            return True
-        self._pace.sent(now_ms, call)
-        return outgoing.add(self.group, call, call.body)
-
-    def add_commands(self, now_ms: int, outgoing: Outgoing) -> bool:
-        """Adds the commands that are ready to ``outgoing``, a connection's send buffer. Returns False if it
-        stopped because the connection has reached its limit of unanswered bytes."""
+    def add_commands(self, now_ms: int, outgoing: Outgoing) -> None:
+        """Adds the commands that are ready to ``outgoing``, a connection's send buffer, as far as its window
+        allows."""
         if self.state is not _READY and self.state is not _LAPSED:
-            return True
+            return
         context, pace = self._context, self._pace
         window = context.settings.window if self.state is _READY else 0  # Lapsed: only repeat commands.
+        has_room = outgoing.has_room
         for slot, pipeline in list(self.active.items()):
+            if not has_room and ((first := pipeline.first()) is None or not outgoing.may_pass(first)):
+                continue
             epoch = context.epoch(slot)
             if not pipeline.incarnation:
                 pipeline.incarnation = context.begin_plainly(slot, self.number)
-            while calls := pipeline.take(window):
+            while calls := pipeline.take(window) if has_room else pipeline.take_one(window):
                 acknowledged, exceptions = pipeline.acknowledgement(calls[0].size)
                 for call in calls:
                     pace.sent(now_ms, call)
@@ -278,9 +276,9 @@ class Registration(SlotCommands):
                     record = call.batch_record(head, calls, acknowledged, exceptions)
                     has_room = outgoing.add_batch(self.group, calls, record)
                 if not has_room:
-                    return False
-            del self.active[slot]
-        return True
+                    break
+            else:
+                del self.active[slot]
 
     def _begin_registration(self, now_ms: int) -> None:
         if self._end_request is not None:  # A registration with a higher count also ends the last one.

@@ -27,7 +27,7 @@ from typing import Final
 from quorate.primitives.errors import ClusterMismatch, PermissionDenied, ProtocolError, QuorateError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import LARGE_BYTES
-from quorate.router.session.calls import Call
+from quorate.router.session.calls import Call, CallKind
 from quorate.router.session.settings import Backoff, Random, SessionSettings
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import Connection, Role, State
@@ -82,6 +82,7 @@ class NodeLink:
         "reason",
         "requests",
         "streams",
+        "unread_waits",
         "uploads",
     )
 
@@ -120,6 +121,9 @@ class NodeLink:
         self.requests: dict[int, Call] = {}
         """Calls sent and not answered, by request id."""
         self.inflight_bytes = 0
+        """The size of those calls, without the waits for grants that the node has read."""
+        self.unread_waits: Final[dict[int, int]] = {}
+        """The size of each other wait for a grant, by request id."""
         self.uploads: Final[deque[tuple[int, int]]] = deque()
         """The id and :func:`weight` of each large request that the node may not have read yet. These requests
         delay probes and keepalives, even if their calls have since gone to another node."""
@@ -171,6 +175,18 @@ class NodeLink:
         while self.uploads and self.uploads[0][0] <= request:
             self.uploads.popleft()
 
+    def map_came(self) -> None:
+        """Records that the node has answered the latest MAP_REQUEST, and so has read all that came before."""
+        self.has_read(self.before_map)
+        for request in [one for one in self.unread_waits if one <= self.before_map]:
+            self.inflight_bytes -= self.unread_waits.pop(request)
+
+    def counts_command(self, call: Call) -> bool:
+        """Whether one of ``requests`` is a command that counts in ``inflight_bytes``."""
+        return call.kind == CallKind.COMMAND and (
+            not call.may_await_grant or call.request in self.unread_waits
+        )
+
     def track(self, call: Call, request: int) -> None:
         """Records that the call is sent on this connection under the id ``request``, and awaits an answer."""
         call.link = self
@@ -178,6 +194,8 @@ class NodeLink:
         self.requests[request] = call
         self.inflight_bytes += call.size
         self.prompt += not call.deferred
+        if call.deferred and call.may_await_grant:
+            self.unread_waits[request] = call.size
         if call.size >= LARGE_BYTES:
             self.uploads.append((request, weight(call)))
 
@@ -187,7 +205,8 @@ class NodeLink:
         call = self.requests.get(request)  # Compiled code calls pop() through Python.
         if call is not None:
             del self.requests[request]
-            self.inflight_bytes -= call.size
+            is_wait = call.deferred and call.may_await_grant
+            self.inflight_bytes -= self.unread_waits.pop(request, 0) if is_wait else call.size
             self.prompt -= not call.deferred
             call.link = None
         return call

@@ -55,8 +55,8 @@ class SessionSettings:
     call_bytes_max: int = 256 << 20
     """The limits on the number of unfinished calls and on their total size. Further calls are refused."""
     link_bytes_max: int = 8 << 20
-    """The client sends no more requests on a connection while this many bytes of requests are unanswered
-    there."""
+    """A connection's window: while this many bytes of requests are unanswered there, the client sends only
+    what they may be waiting for; see ``connections.py``."""
     frame_bytes: int = 256 * 1024
     """A frame of requests is closed at this size."""
     backoff_first_ms: int = 20

@@ -118,6 +118,26 @@ def test_calls_beyond_the_limit_of_a_connection_are_refused(node):
             api.call("Counter.Get", "c")
 
 
+@pytest.mark.cluster
+@pytest.mark.parametrize("is_batched", [False, True])
+def test_a_release_passes_the_limit_that_waiting_calls_have_reached(node, is_batched):
+    limits = "service.STREAMS_MAX, batches.BYTES_MAX = 8, 8 * batches.CALL_BYTES"
+    planted = f"{PLANTED}\nfrom quorate.shards.frontends.api import batches, service\n{limits}"
+    with proxy(node.url, planted) as process, Api(process.address) as api:
+        api.open()
+        target = {"held": api.call("Lock.Acquire", "full").held}
+        if is_batched:
+            calls = [packed("Counter.Get", at, target={"name": DOWN}) for at in range(8)]
+            calls.append(packed("Grant.Release", 8, target=target))
+            (result,) = next(Stream(api, "Session.Batch").send(session=api.session, calls=calls)).results
+            assert not result.HasField("error")
+        else:
+            for _ in range(8):
+                api.begin("Counter.Get", DOWN, True)
+            api.ping()
+            api.call("Grant.Release", target)
+
+
 def test_unread_watches_and_listings_hold_up_all_streams_but_the_pings_and_one_batch():
     limits = CallLimits(SimpleNamespace(connection=SimpleNamespace(congested_bytes=9), dialect=API))
     calls = [SimpleNamespace(path=path, is_over=False) for path in (OPEN, BATCH, BATCH, b"/Watch")]

@@ -47,7 +47,7 @@ from quorate.primitives.wire.operations import (
     Space,
 )
 from quorate.primitives.wire.pages import encode_page
-from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.records import U64, Type
 
 DATA_BYTES_MAX: Final = 64 * 1024
 """The size of a member's metadata, of a message and of a reply, encoded."""
@@ -508,7 +508,7 @@ class _Join(Operation):
 class GroupMachine(Machine):
     """The replicated half of :class:`Group`."""
 
-    TYPE = 35
+    TYPE = Type.GROUP
     NAME = "group"
     OPERATIONS = Operations(
         {

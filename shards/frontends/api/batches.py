@@ -119,7 +119,7 @@ class Batch:
             raise ValueError(f"a call with the id {id} is still under way; give each call its own")
         try:
             invoker = single(path)
-            if self._bytes >= BYTES_MAX:
+            if self._bytes >= invoker.room(BYTES_MAX):
                 raise Overloaded(f"{len(self._calls)} calls are under way on this stream; wait for some")
         except (ValueError, Overloaded) as error:
             self._answer(id, b"", described(error))

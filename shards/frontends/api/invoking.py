@@ -42,6 +42,9 @@ class Invoker:
             method.kind == "taking" and method.name not in ("transact", "send", "send_any", "grant")
         )
         """Whether a cancelled call leaves no effect."""
+        self._is_of_holder: Final = method.name == "complete_many" or (
+            method.kind == "plain" and (service.target == "HeldTarget" or service.name == "KvLease")
+        )
         self.parse: Final[Callable[[bytes], Any]] = class_of(method.request).FromString
         self.arguments: Final = fields_reader(arguments)
         self._service: Final = service
@@ -52,6 +55,11 @@ class Invoker:
         self._holds: Final = result is not None and result.type in SERVICES
         self._has_default: Final = result is not None and (result.type, result.label) == ("value", "optional")
         self._adapter: Final = _ADAPTERS.get(f"{service.name}.{method.name}") or _ADAPTERS.get(method.name)
+
+    def room(self, limit: int) -> int:
+        """A limit on the calls under way, as it applies to this method. Releases, completions and renewals
+        get an eighth more, because the calls that have reached the limit may be waiting for them."""
+        return limit + limit // 8 if self._is_of_holder else limit
 
     def session_id(self, request: Any) -> str:
         """The session that a request names."""

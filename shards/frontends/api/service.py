@@ -207,7 +207,7 @@ class Service:
         caller, invoker = await self._identify(peer), invoker_of(path)
         request = invoker.parse(data)
         session = await self._session(caller, invoker.session_id(request))
-        with session.used(), self._counted(peer.connection):
+        with session.used(), self._counted(peer.connection, invoker):
             return invoker.response(session, await invoker.call(session, request))
 
     async def _stream(self, path: str, exchange: Exchange) -> None:
@@ -215,12 +215,12 @@ class Service:
         request = invoker.parse(await _first(exchange))
         session = await self._session(caller, invoker.session_id(request))
         serve = self._watch if invoker.kind == "watching" else _take if invoker.kind == "taking" else _list
-        with session.used(), self._counted(exchange.peer.connection):
+        with session.used(), self._counted(exchange.peer.connection, invoker):
             await serve(invoker, session, request, exchange)
 
     @contextmanager
-    def _counted(self, connection: int) -> Iterator[None]:
-        if self._streams[connection] >= STREAMS_MAX:
+    def _counted(self, connection: int, invoker: Invoker) -> Iterator[None]:
+        if self._streams[connection] >= invoker.room(STREAMS_MAX):
             raise Overloaded(f"the client already has {STREAMS_MAX} watches, listings and calls; end some")
         self._streams[connection] += 1
         try:
