@@ -3,16 +3,17 @@
 The session runs the attempt, not the caller's task. So after a cancellation it still ends its reservations
 at once, and gives back what it was granted.
 
-The rule: the client drops a reservation only if its COMMIT was never started, or was refused. If that
-outcome is unknown, the nodes resolve the attempt.
+The invariant: a FINISH carries the attempt's true outcome. The attempt is aborted only if its COMMIT was
+never sent, or was refused. If the outcome is unknown, the client sends no FINISH, and the nodes resolve it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from enum import Enum
 from typing import Any, Final
 
-from quorate.primitives.errors import Code, OutcomeUnknown, Overloaded, SessionLost
+from quorate.primitives.errors import Code, InvariantViolation, OutcomeUnknown, Overloaded, SessionLost
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.wire.attempt_records import Share, attempt_id
 from quorate.primitives.wire.codec import pack
@@ -25,6 +26,35 @@ _TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
 _DONE: Final = Answer(Code.OK, Revision(0), b"")
 CROWDED_MS: Final = 1000
 """How long a slot counts as crowded, and the longest pause for it."""
+
+
+class State(Enum):
+    PREPARING = "a PREPARE is under way"
+    COMMITTING = "the COMMIT is under way"
+    FINISHING = "all commands have ended, and FINISHes may be under way"
+    DONE = "the attempt has ended"
+
+
+class Outcome(Enum):
+    COMMITTED = "committed"
+    ABORTED = "aborted"
+    UNKNOWN = "undecided, or the COMMIT's answer is lost"
+
+
+TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
+    State.PREPARING: (State.COMMITTING, State.FINISHING),
+    State.COMMITTING: (State.FINISHING,),
+    State.FINISHING: (State.DONE,),
+    State.DONE: (),
+}
+"""By state: the states that may follow."""
+
+
+def _may_have_applied(call: Call) -> bool:
+    """Whether a command that has ended took effect, or may have."""
+    if call.answer is None or call.answer.code == Code.FORGOTTEN:
+        return call.sends > 0
+    return call.answer.code == Code.OK
 
 
 class CrowdedSlots:
@@ -55,7 +85,7 @@ class CrowdedSlots:
         return min(max([self._waited_ms(now_ms, share.slot) for share in shares]), CROWDED_MS)
 
 
-class Attempt:
+class Coordinator:
     """Sends each share to its slot. The last share decides."""
 
     __slots__ = (
@@ -64,10 +94,10 @@ class Attempt:
         "_ending",
         "_error",
         "_finishing",
-        "_is_committed",
-        "_is_over",
+        "_outcome",
         "_sent_ms",
         "_shares",
+        "_state",
         "_ticket",
         "_withdraw",
         "_withdrawals",
@@ -96,7 +126,21 @@ class Attempt:
         self._ending: Call | None = None
         """After a cancellation: the call that ends when nothing is left behind."""
         self._error: Exception | None = None
-        self._is_committed = self._is_over = False
+        self._state = State.PREPARING
+        self._outcome = Outcome.UNKNOWN
+
+    def _enter(self, state: State) -> None:
+        if state not in TRANSITIONS[self._state]:
+            raise InvariantViolation(f"an attempt went from {self._state.name} to {state.name}")
+        self._state = state
+
+    @property
+    def has_begun_commit(self) -> bool:
+        return len(self._commands) == len(self._shares)
+
+    @property
+    def _is_committed(self) -> bool:
+        return self._outcome is Outcome.COMMITTED
 
     def start(self, now_ms: int, number: int, group: GroupId) -> None:
         """``group`` owns the deciding slot. Raises Overloaded if too many calls are under way."""
@@ -106,7 +150,7 @@ class Attempt:
         self._ticket = [number, dispatcher.context.epoch(slot), dispatcher.group(group).seen or 1]
         self._send_next(now_ms)
 
-    def _made(self, kind: int, op: int, at: int, args: list[Any], body: bytes) -> Call:
+    def _new_call(self, kind: int, op: int, at: int, args: list[Any], body: bytes) -> Call:
         call = Call(kind, Type.CATALOG, op, pack(args), body)
         call.slot, call.owner = SlotId(self._shares[at].slot), self
         return call
@@ -116,28 +160,28 @@ class Attempt:
         decides = at == len(shares) - 1
         slots = [share.slot for share in (shares[:-1] if decides else shares[-1:])]
         op = CatalogOp.COMMIT if decides else CatalogOp.PREPARE
-        call = self._made(CallKind.COMMAND, op, at, self._ticket + slots, shares[at].body)
+        call = self._new_call(CallKind.COMMAND, op, at, self._ticket + slots, shares[at].body)
         # FINISH replaces the stored answer of PREPARE, so the group must keep it.
         call.deferred = call.is_kept = shares[at].grants or not decides
         if decides:
-            self.call.sends = 1  # From now on, a client that closes cannot tell the outcome.
+            self._enter(State.COMMITTING)
         self._commands.append(call)
         self._sent_ms = now_ms
         self._dispatcher.start(now_ms, call)
 
     def _finish(self, now_ms: int, at: int) -> None:
-        prepare, attempt = (
-            self._commands[at],
-            attempt_id(self._dispatcher.context.session_id, self._ticket[0]),
-        )
+        if self._outcome is Outcome.UNKNOWN:
+            raise InvariantViolation("a FINISH for an attempt whose outcome is unknown")
+        prepare = self._commands[at]
+        attempt = attempt_id(self._dispatcher.context.session_id, self._ticket[0])
         args = [attempt, self._is_committed, prepare.incarnation, prepare.sequence]
-        call = self._made(CallKind.QUERY, CatalogOp.FINISH, at, args, b"")
+        call = self._new_call(CallKind.QUERY, CatalogOp.FINISH, at, args, b"")
         self._finishing[call] = at
         self._dispatcher.start(now_ms, call)
 
     # --- Answers ------------------------------------------------------------------------------------
 
-    def go_on(self, now_ms: int, call: Call) -> None:
+    def on_reply(self, now_ms: int, call: Call) -> None:
         """Handles the outcome of one of the attempt's own calls."""
         call.owner = None
         if call.withdraws is not None:
@@ -146,29 +190,35 @@ class Attempt:
             self._finished(now_ms, call)
         else:
             self._answered(now_ms, call)
-        if len(self.answers) == len(self._commands) and not self._finishing and not self._is_over:
+        if self._state is State.FINISHING and not self._finishing:
             self._end()
         self._tell_ending()
 
     def _answered(self, now_ms: int, call: Call) -> None:
         answer, at = call.answer, len(self.answers)
-        is_known = answer is not None and answer.code != Code.FORGOTTEN
         is_ok = answer is not None and answer.code == Code.OK
         self.answers.append(answer or _TRY_AGAIN)
         if answer is None or answer.code != Code.WITHDRAWN:
             self._error = call.error
-        if call.op == CatalogOp.COMMIT:
-            self._is_committed = is_ok
-            for prepared in range(at if is_known or not call.sends else 0):
-                self._finish(now_ms, prepared)
+        if self._state is State.COMMITTING:
+            self._enter(State.FINISHING)
+            if is_ok:
+                self._conclude(now_ms, Outcome.COMMITTED, at)
+            elif not _may_have_applied(call):
+                self._conclude(now_ms, Outcome.ABORTED, at)
         elif is_ok and self._ending is None:
             self._send_next(now_ms)
         else:
             if isinstance(call.error, (SessionLost, OutcomeUnknown)):  # Nothing is decided yet.
                 self._error = None
-            may_be_reserved = is_ok or (not is_known and call.sends > 0)
-            for prepared in range(at + 1 if may_be_reserved else at):
-                self._finish(now_ms, prepared)
+            self._enter(State.FINISHING)
+            self._conclude(now_ms, Outcome.ABORTED, at + 1 if _may_have_applied(call) else at)
+
+    def _conclude(self, now_ms: int, outcome: Outcome, prepared: int) -> None:
+        """Tells the outcome to the first ``prepared`` slots."""
+        self._outcome = outcome
+        for at in range(prepared):
+            self._finish(now_ms, at)
 
     def _finished(self, now_ms: int, call: Call) -> None:
         at = self._finishing.pop(call)
@@ -180,12 +230,12 @@ class Attempt:
             self.answers[at] = call.answer
 
     def _end(self) -> None:
-        self._is_over = True
+        self._enter(State.DONE)
         if self._is_committed and self._error is None and self._ending is None:
             for at, call in enumerate(self._commands):
                 if not self._shares[at].grants:
                     self._collect(call)
-        elif self._is_committed or (self.call.sends and self._commands[-1].answer is None):
+        elif self._is_committed or (self.has_begun_commit and self._commands[-1].answer is None):
             self._give_back()
         else:
             for call in self._commands:
@@ -206,7 +256,7 @@ class Attempt:
 
     def collect(self) -> None:
         """Lets the groups drop their stored answers, because the caller has the outcome."""
-        if self._is_over:
+        if self._state is State.DONE:
             self.call.attempt = None
             for call in self._commands:
                 self._collect(call)
@@ -226,22 +276,21 @@ class Attempt:
         ending = self._ending
         if ending is None:
             ending = self._ending = self._dispatcher.count(_no_op())
-            if self._is_over:
+            if self._state is State.DONE:
                 self._give_back()
                 self._tell_ending()
         return ending
 
     def cancel(self, now_ms: int, crowded: CrowdedSlots) -> Call:
         """Like :meth:`withdraw`, and also gives the attempt up unless it is committed."""
-        if len(self.answers) < len(self._commands):
+        if self._state is State.PREPARING or self._state is State.COMMITTING:
             crowded.note(self._commands[-1].slot, self._sent_ms, now_ms)
             self._call_off(now_ms, self._commands[-1])
         return self.withdraw()
 
     def _call_off(self, now_ms: int, call: Call) -> None:
-        if call.op == CatalogOp.PREPARE:
-            for prepared in range(len(self.answers)):
-                self._finish(now_ms, prepared)
+        if self._state is State.PREPARING:
+            self._conclude(now_ms, Outcome.ABORTED, len(self.answers))
         if call.done:
             return
         if call.queue is not None:
@@ -255,7 +304,7 @@ class Attempt:
             self._dispatcher.start(now_ms, follower)
 
     def _tell_ending(self) -> None:
-        if self._ending is not None and self._is_over and not self._withdrawals:
+        if self._ending is not None and self._state is State.DONE and not self._withdrawals:
             self._dispatcher.context.finish(self._ending, _DONE)
 
 
@@ -263,7 +312,7 @@ def restart_attempts(dispatcher: Dispatcher) -> None:
     """Gives up the attempts whose next command is unsent, so that their callers make new ones. A restore or a
     recovery has dropped their reservations, and a COMMIT would apply only its own steps."""
     for call in dispatcher.commands():
-        if isinstance(call.owner, Attempt) and call.type == Type.CATALOG and call.queue is not None:
+        if isinstance(call.owner, Coordinator) and call.type == Type.CATALOG and call.queue is not None:
             call.queue.cancel(call)
             dispatcher.context.finish(call, _TRY_AGAIN)
 

@@ -158,10 +158,10 @@ class Call:
         self.entry: Any = None
         """For the session's own request to the catalog: the ``NameEntry`` of the name that it resolves."""
         self.owner: Any = None
-        """The watch or the ``Attempt`` that has started this call, and gets its outcome; None for a
+        """The watch or the ``Coordinator`` that has started this call, and gets its outcome; None for a
         user's."""
         self.attempt: Any = None
-        """The ``Attempt`` that this call stands for, if it is a transaction across groups."""
+        """The ``Coordinator`` that this call stands for, if it is a transaction across groups."""
         self.serial = 0
         """Increases with each call that the client starts."""
         self.order = 0
@@ -234,6 +234,11 @@ class Call:
         self.done = True
         self.answer = answer
         self.error = error
+
+    @property
+    def may_have_arrived(self) -> bool:
+        """Whether a group may have the request, or the COMMIT of the attempt that this call stands for."""
+        return self.sends > 0 or (self.attempt is not None and self.attempt.has_begun_commit)
 
     @property
     def is_attend(self) -> bool:

@@ -26,7 +26,7 @@ from quorate.primitives.wire.attempt_records import Share
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, Answer, Read, SessionOp, Type
-from quorate.router.session.attempts import Attempt, CrowdedSlots
+from quorate.router.session.attempts import Coordinator, CrowdedSlots
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, ReplicaRead, SessionContext, error_of
 from quorate.router.session.catalog import CatalogRequests
 from quorate.router.session.cluster import ClusterUpdates
@@ -217,12 +217,12 @@ class SessionCore:
         longest_ms = max(int(pause_s * 1000), self._crowded.pause_ms(now_ms, shares))
         return self._context.random.randrange(0, longest_ms) / 1000 if longest_ms else 0.0
 
-    def attempt(self, now_ms: int, shares: list[Share]) -> Attempt:
+    def attempt(self, now_ms: int, shares: list[Share]) -> Coordinator:
         """Starts an attempt at a transaction across groups. Raises like :meth:`command`."""
         if self.shard_map is None:
             raise InvariantViolation("names were resolved without a shard map")
         self._attempts += 1
-        attempt = Attempt(self._dispatcher, shares, self.withdraw)
+        attempt = Coordinator(self._dispatcher, shares, self.withdraw)
         attempt.start(now_ms, self._attempts, self.shard_map.group(shares[-1].slot))
         return attempt
 
@@ -242,7 +242,7 @@ class SessionCore:
             return None
         call.done = True
         self._dispatcher.forget(call)
-        if isinstance(call.attempt, Attempt):
+        if isinstance(call.attempt, Coordinator):
             return call.attempt.cancel(now_ms, self._crowded)
         if call.kind == CallKind.STATUS:
             self.node_requests.cancel(call)
@@ -270,7 +270,7 @@ class SessionCore:
         """Reports that the caller has received the outcome of a call that may grant something, such as a
         lock. Until now the group had to keep its stored answer, so that the grant could be given back if the
         caller was cancelled. From now on the group may drop that answer."""
-        if isinstance(call.attempt, Attempt):
+        if isinstance(call.attempt, Coordinator):
             call.attempt.collect()
         group = self.groups.get(GroupId(call.group))
         if group is not None:
@@ -280,7 +280,7 @@ class SessionCore:
         """Gives back what ``call`` was granted, such as a lock, because its caller was cancelled after the
         answer had arrived but before seeing it. Returns the command that releases the grant, or None if there
         is nothing to release."""
-        if isinstance(call.attempt, Attempt):
+        if isinstance(call.attempt, Coordinator):
             return call.attempt.withdraw()
         group = self.groups.get(GroupId(call.group))
         if call.withdrawal is not None or group is None:
@@ -366,7 +366,7 @@ class SessionCore:
     def is_granted(self, now_ms: int, call: Call) -> bool:
         """Whether the client still has the grant, such as a lock, that ``call`` won: the lease under which it
         was granted is still valid."""
-        if isinstance(call.attempt, Attempt):
+        if isinstance(call.attempt, Coordinator):
             return all(self.is_granted(now_ms, one) for one in call.attempt.grants)
         lease = self.slot_lease(call.slot)
         if lease is None or not lease.clock.is_alive(now_ms):
@@ -682,8 +682,8 @@ class SessionCore:
         resolved, self._dispatcher.resolved = self._dispatcher.resolved, []
         went_on = False
         for call in resolved:
-            if isinstance(call.owner, Attempt):
-                call.owner.go_on(now_ms, call)
+            if isinstance(call.owner, Coordinator):
+                call.owner.on_reply(now_ms, call)
                 went_on = True
             else:
                 self.watches.resolved(now_ms, call)
