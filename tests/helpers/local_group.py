@@ -179,7 +179,7 @@ class Group:
         """The numbers of ended sessions."""
         self.applied: Applied = Applied([], [], [], [], [])
         """The last entry's."""
-        self.level = 0
+        self.entry_level = 0
         """The feature level that entries carry; 0: none."""
         self._entries = 0
         self._flush_every = flush_every
@@ -187,7 +187,7 @@ class Group:
     def apply(self, *records: bytes) -> list[bytes | None]:
         """Applies one entry. Returns the answers, None for deferred replies. Sessions get those once they are
         there."""
-        applied = self.applied = self.applier.apply(encode_entry(self.now_ms, records, self.level))
+        applied = self.applied = self.applier.apply(encode_entry(self.now_ms, records, self.entry_level))
         for number, slot, sequence, answer in applied.deferred:
             assert (number, slot, sequence) not in self.deferred, "answered twice"
             assert number not in self.ended, "answered after its end"

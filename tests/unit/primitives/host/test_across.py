@@ -37,7 +37,7 @@ class Stage:
 
     def __init__(self, *names, level=0):
         self.group, self.numbers = Group(flush_every=3), count(1)
-        self.group.level = level
+        self.group.entry_level = level
         self.alice, self.bob = self.group.client("alice"), self.group.client("bob")
         self.ids = {TYPES[name]: self.group.create(self.bob, name, TYPES[name]) for name in names}
 

@@ -65,7 +65,7 @@ def commit(stage, *steps, is_prepared=True):
         return stage.catalog(CatalogOp.TRANSACT, [], steps)
     finish = stage.prepare(*steps)
     stage.group.advance(SLOW_MS)
-    stage.group.level = LEVEL_OF_FULL_DURATIONS
+    stage.group.entry_level = LEVEL_OF_FULL_DURATIONS
     return finish()
 
 
