@@ -264,7 +264,8 @@ class Cluster(Hosts[bytes, SimNode]):
     def has_converged(self) -> bool:
         """Whether all replicas of each group have applied and written the same index, with the same state
         hash."""
-        return self.has_formed() and all(len(self._positions(group)) == 1 for group in self.groups)
+        positions = (self._positions(group) for group in self.groups)
+        return self.has_formed() and all(len(found) == 1 and min(found)[0] >= 0 for found in positions)
 
     def has_no_attempts(self) -> bool:
         """Whether all transactions across groups have ended."""
