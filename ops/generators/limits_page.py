@@ -189,7 +189,8 @@ def clients() -> Iterator[str]:
     yield "## Clients"
     yield paragraph(
         f"""A call that exceeds a limit on calls, sessions or watches raises {OVERLOADED}. A watch whose
-        buffer is full raises [`WatchOverflow`](errors.generated.md#watchoverflow)."""
+        buffer is full raises [`WatchOverflow`](errors.generated.md#watchoverflow). Calls that wait for a
+        lock, a task or the like cannot use up the room of releases, renewals and plain calls."""
     )
     yield maxima(
         ("Session timeout", " to ".join(timeouts)),

@@ -68,7 +68,11 @@ async def crowd(waiters, later, client_count, attempts, world):
     assert len(attempts) == len(commits)
 
 
-@pytest.mark.parametrize("later", [[1], [LARGE], [LARGE, LARGE]], ids=["small", "large", "three slots"])
+@pytest.mark.parametrize(
+    "later",
+    [pytest.param([1], marks=pytest.mark.slow), pytest.param([LARGE], marks=pytest.mark.slow), [LARGE] * 2],
+    ids=["small", "large", "three slots"],
+)
 @pytest.mark.parametrize("waiters", WAITERS)
 def test_an_attempt_passes_the_calls_that_wait_for_its_reservation(waiters, later, attempts):
     tell(crowd, waiters, later, 1, attempts)
@@ -77,8 +81,8 @@ def test_an_attempt_passes_the_calls_that_wait_for_its_reservation(waiters, late
 @pytest.mark.slow
 @pytest.mark.parametrize("waiters", ["prepares", "writes"])
 def test_attempts_commit_while_the_leader_refuses_waiting_calls(waiters, attempts, monkeypatch):
-    monkeypatch.setattr(conflicts, "WAITING_BYTES_MAX", 4 * WINDOW)
-    tell(crowd, waiters, [LARGE, LARGE], 8, attempts)
+    monkeypatch.setattr(conflicts, "WAITING_BYTES_MAX", 2 * WINDOW)
+    tell(crowd, waiters, [LARGE, LARGE], 3, attempts)
 
 
 HOLDS = {
