@@ -35,7 +35,7 @@ def _early_forget(patch):
     "read-ignores-reservation",
     "A linearizable read returns reserved data.",
     rule="transactions are strictly serializable",
-    suites=CALM,
+    suites=PAUSED,
 )
 def _read_ignores(patch):
     patch.setattr(Reads, "_waits_for_reservation", lambda *_: False)
