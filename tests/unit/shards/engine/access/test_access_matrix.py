@@ -92,10 +92,10 @@ COMMANDS: Final = {
 }
 """They need the right to write, but ALARM and a machine's LOAD need that to administer."""
 QUERIES: Final = {
-    "map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL ROWS",
+    "map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS",
     "counter": "GET",
     "lock": "HOLDER WAITING",
-    "value": "GET PAGE ROWS",
+    "value": "GET PAGE HAS_REVISION ROWS",
     "set": "CONTAINS SIZE PAGE ROWS",
     "queue": "PEEK SIZE PAGE",
     "election": "LEADER LEADERSHIP",
@@ -106,7 +106,7 @@ QUERIES: Final = {
     "counter_map": "GET GET_MANY SIZE TOTAL PAGE RANKS",
     "multimap": "VALUES COUNT CONTAINS SIZE PAGE KEYS",
     "group": "GET PAGE",
-    "sorted_map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL ROWS RANGE",
+    "sorted_map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS RANGE",
     "sorted_set": "CONTAINS SIZE PAGE ROWS RANGE",
     "latch": "COUNT",
     "barrier": "STATE",
