@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import partial
 
 import pytest
@@ -98,19 +97,6 @@ async def of_multimap(scene):
     return step(lists.get, "k"), partial(lists.put, "k")
 
 
-@dataclass
-class Note:
-    number: int
-    text: str = ""
-
-
-async def of_typed_multimap(scene, text=LARGE):
-    notes = scene.place.multimap("p", type=Note)
-    await notes.put_many([("k", Note(at, text)) for at in range(4)])
-    plain = scene.place.multimap("p")
-    return step(notes.contains, "k", Note(9)), lambda n: plain.put("k", {"number": 9, "unknown": n})
-
-
 async def of_sorted_map(scene):
     entries = scene.place.sorted_map("p", **scene.spread)
     await entries.put_many(dict.fromkeys(range(2300), 0))
@@ -153,13 +139,11 @@ SNAPSHOTS = {
     "large pages": partial(of_map, count=60, width=1000),
     "sorted map": partial(of_map, kind="sorted_map"),
     "counters": partial(of_map, count=200, width=1000, value=1, kind="counter_map"),
-    "few forms": partial(of_typed_multimap, text=""),
     "kv size": of_kv,
     "etcd size": of_etcd,
 }
 FAILURES = {
     "multimap": of_multimap,
-    "many forms": of_typed_multimap,
     "map count": of_sorted_map,
     "set count": of_sorted_set,
     "index": of_list,

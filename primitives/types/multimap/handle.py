@@ -193,12 +193,16 @@ class Multimap(WatchedHandle, Generic[V]):
         data, sought, level = encode_key(key), Sought(self._codec, value, normal=True), read or self._read
         if not self._has_forms(sought):
             return await self._contains(data, sought.encoded, level)
-        if (step := self._port.gathering.step) is not None:
-            step.expect(QueryOp.VALUES, [data, b"", PAGE_ROWS_MAX])
-            step.depend_on(partial(_concerns, data))
-        if await self._contains(data, sought.encoded, level):
-            return True
-        return await self._find_form(data, sought, level) is not None
+
+        async def find() -> bytes | None:
+            if await self._contains(data, sought.encoded, level):
+                return sought.encoded
+            return await self._find_form(data, sought, level)
+
+        if self._port.gathering.step is None:
+            return await find() is not None
+        found = await beforehand(self._port, find)
+        return await self._contains(data, found or sought.encoded, level)
 
     def _has_forms(self, sought: Sought) -> bool:
         """The state machine itself ignores the order of dicts, which is all that differs without a type."""
