@@ -13,6 +13,7 @@ again.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from quorate.raftgroup.log import ENTRY_BYTES
@@ -94,19 +95,7 @@ def send_entries(s: State, p: Progress) -> None:
             s.may_need_snapshot = True
             return
         entries = log.slice(p.next, Index(log.last + 1), config.append_bytes_max)
-        send(
-            s,
-            Message(
-                MessageKind.APPEND,
-                s.id,
-                p.id,
-                s.term,
-                index=previous,
-                log_term=term,
-                commit=s.commit,
-                entries=entries,
-            ),
-        )
+        _append(s, p, term, entries)
         size = 0
         for entry in entries:
             size += len(entry.data) + ENTRY_BYTES
@@ -116,6 +105,23 @@ def send_entries(s: State, p: Progress) -> None:
         last = entries[-1].index
         p.sent(last, size)
         p.next = Index(last + 1)
+
+
+def _append(s: State, p: Progress, previous_term: Term, entries: Sequence[Entry]) -> None:
+    """Sends a member the ``entries``, which begin at ``p.next``."""
+    send(
+        s,
+        Message(
+            MessageKind.APPEND,
+            s.id,
+            p.id,
+            s.term,
+            index=Index(p.next - 1),
+            log_term=previous_term,
+            commit=s.commit,
+            entries=entries,
+        ),
+    )
 
 
 def on_append_reply(s: State, m: Message) -> None:
@@ -244,9 +250,9 @@ def _send_empty_append(s: State, p: Progress) -> None:
         s.may_need_snapshot = True
     else:
         p.waiting = p.state == ProgressState.PROBE
-        send(
-            s, Message(MessageKind.APPEND, s.id, p.id, s.term, index=previous, log_term=term, commit=s.commit)
-        )
+        # A member never acknowledges the index 0. So it gets the log's first entry, which is small.
+        entries = () if previous else s.log.slice(p.next, Index(p.next + 1), s.config.append_bytes_max)
+        _append(s, p, term, entries)
 
 
 def advance_commit(s: State) -> None:

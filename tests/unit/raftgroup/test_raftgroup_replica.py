@@ -686,3 +686,23 @@ def test_a_large_probe_is_not_repeated_for_heartbeats_that_overtake_it() -> None
     assert appends[0] == 1 and set(appends[1:]) == {0}
     acknowledge(made, TWO, made.last_index - 1)  # The probe was lost, and the empty message has arrived.
     assert [m.entries[-1].index for m in take(made, log).messages if m.receiver == TWO] == [index]
+
+
+def test_a_member_with_an_empty_log_catches_up_after_a_large_probe_is_lost() -> None:
+    (leader, log), own_log = replica(), Log()
+    member = Replica(THREE, THREE_VOTERS, HardState(0, 0, 0), own_log, Index(0), Config(), random.Random(1))
+    elect(leader, log)
+    leader.propose(bytes(100_000))
+    is_lost = False
+    for _ in range(16):
+        leader.tick()
+        for sent in take(leader, log).messages if leader.has_ready else ():
+            if sent.receiver == THREE and sent.entries and not is_lost:
+                is_lost = True
+            elif sent.receiver == THREE:
+                member.step(sent)
+        if member.has_ready:
+            ready = take(member, own_log)
+            for reply in (*ready.messages, *ready.messages_after_sync):
+                leader.step(reply)
+    assert is_lost and member.last_index == leader.last_index
