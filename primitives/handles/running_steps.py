@@ -434,9 +434,11 @@ def postpone_expected(steps: list[RunningStep]) -> bool:
     expecting = [running for running in steps if running.expected and not running.has_more]
     for running in expecting:
         running.expected, running.has_more = (), True
-        if running.is_across and running.ref.type in (MapMachine.TYPE, SortedMapMachine.TYPE):
-            # This reserves all keys. Otherwise the postponed ones could change while other slots commit.
-            running.expect(QueryOp.SIZE, [])
+    if any(one.is_across and (one.is_spread or _place(one.ref) != _place(steps[0].ref)) for one in steps):
+        for running in {(one.ref.name, one.place): one for one in expecting}.values():
+            if running.ref.type in (MapMachine.TYPE, SortedMapMachine.TYPE):
+                # This reserves all keys. Otherwise the postponed ones could change while other slots commit.
+                running.expect(QueryOp.SIZE, [])
     return bool(expecting)
 
 

@@ -44,6 +44,14 @@ async def test_a_failed_step_is_reported_whichever_groups_the_client_has_used(no
                 await across(new, step(new.counter(f"first call {number}").compare_and_set, 1, 2))
 
 
+async def test_a_large_read_counts_as_one_of_the_64_steps(client):
+    entries = client.map("entries", pinned=True)
+    await entries.put(1400, 1)
+    small, large = step(entries.get, 0), step(entries.get_many, range(1500))
+    assert (await across(client, *[small] * 63, large))[-1] == {1400: 1}
+    assert (await across(client, step(client.counter("n").get), *[small] * 61, large, large))[-1] == {1400: 1}
+
+
 async def test_all_steps_take_effect_or_none(client):
     entries, total, tasks = client.map("entries"), client.counter("total"), client.work_queue("tasks")
     puts = [step(entries.put, key, key) for key in range(40)]
