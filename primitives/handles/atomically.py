@@ -3,13 +3,16 @@
 The function's reads go to the cluster one by one, so together they may show a state that never existed.
 Nothing that it has decided may reach the caller until one transaction has checked the revisions of all of
 them. That holds for its writes, its result and its exception.
+
+Under steady writes, that check would fail for ever for a function that reads many keys. So if a run that
+writes nothing is outdated, one transaction reads its keys for the next run, which then needs no check.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import lru_cache
-from inspect import signature
+from inspect import isawaitable, iscoroutine, signature
 from itertools import count
 from typing import Any, Final, Never, ParamSpec, TypeVar, overload
 
@@ -34,7 +37,7 @@ T = TypeVar("T")
 
 FIRST_PAUSE_S: Final = 0.004
 PAUSE_S_MAX: Final = 0.5
-RUNS_BEFORE_WARNING: Final = 100
+RUNS_BEFORE_WARNING: Final = 50
 NO_KEY: Final[Any] = object()
 TAKING: Final = frozenset(
     "acquire downgrade enter grant join next poll pop pop_first pop_last receive stand take take_many "  # noqa: SIM905
@@ -42,26 +45,33 @@ TAKING: Final = frozenset(
 )
 """The methods that take something for their caller."""
 
+Place = tuple[str, str, bytes]
+"""An entry's namespace, name and encoded key. Two handles may name one primitive."""
+
+
+async def _row(handle: Map | Value, key: bytes) -> bytes | None:
+    """Reads an entry linearizably. Returns it with its header, or None if it is absent."""
+    if isinstance(handle, Value):
+        answer = await handle._port.query(handle._ref, values.QueryOp.GET, [])
+    else:
+        answer = await handle._port.query(handle._ref, maps.QueryOp.GET, [key], key=key)
+    return answer.result if answer is not None and answer.code == Code.OK else None
+
 
 class Calls:
     """The calls that wait. The blocking client's subclass passes them to the client's thread."""
 
-    def __init__(self, port: ClientPort, transact: Callable[..., Awaitable[object]]) -> None:
+    def __init__(self, port: ClientPort, transact: Callable[..., Awaitable[Any]]) -> None:
         self.port: Final = port
         self._transact: Final = transact
 
     async def read(self, handle: Map | Value, keys: list[bytes]) -> list[bytes | None]:
-        """Reads entries linearizably. Returns each with its header, or None if it is absent."""
-        port, ref = handle._port, handle._ref
-        if isinstance(handle, Value):
-            answer = await port.query(ref, values.QueryOp.GET, [])
-        elif len(keys) == 1:
-            answer = await port.query(ref, maps.QueryOp.GET, keys, key=keys[0])
-        else:
-            return await fetch_many(port, ref, maps.QueryOp.GET_MANY, keys, LINEARIZABLE)
-        return [answer.result if answer is not None and answer.code == Code.OK else None]
+        """Like :func:`_row`, for several keys."""
+        if len(keys) == 1:
+            return [await _row(handle, keys[0])]
+        return await fetch_many(handle._port, handle._ref, maps.QueryOp.GET_MANY, keys, LINEARIZABLE)
 
-    def transact(self, steps: list[Step[Any]]) -> Awaitable[object]:
+    def transact(self, steps: list[Step[Any]]) -> Awaitable[Any]:
         return self._transact(*steps, across_groups=True)
 
     def pause(self, longest_s: float) -> Awaitable[None]:
@@ -71,13 +81,13 @@ class Calls:
 class _Entry:
     """An entry of a map, or a value, as one run of the function knows it."""
 
-    __slots__ = ("body", "encoded_key", "handle", "has_step", "key", "revision", "write")
+    __slots__ = ("body", "handle", "has_step", "key", "place", "revision", "write")
 
-    def __init__(self, handle: Any, key: tuple[Any, ...], encoded_key: bytes, has_step: bool) -> None:
+    def __init__(self, handle: Any, key: tuple[Any, ...], place: Place, has_step: bool) -> None:
         self.handle: Final = handle
         self.key: Final = key
         """As the first arguments of the handle's methods, so a value has none."""
-        self.encoded_key: Final = encoded_key
+        self.place: Final = place
         self.revision: int | None = None
         """None: it was not read. 0: it was absent."""
         self.body: bytes | None = None
@@ -86,6 +96,11 @@ class _Entry:
         """The last write, unless a step has followed it."""
         self.has_step = has_step
         """Whether a step may have changed it."""
+
+    def note(self, row: bytes | None) -> None:
+        if self.revision is None:  # Otherwise another task of the function has read it meanwhile.
+            self.revision = 0 if row is None else ENTRY_HEADER.unpack_from(row)[0]
+            self.body = None if row is None else row[ENTRY_HEADER.size :]
 
     def check(self) -> Step[Any]:
         return Step(self.handle, self.handle.check, self.key, {"revision": self.revision})
@@ -135,12 +150,13 @@ class Transaction:
     Its methods raise RuntimeError once the function has returned.
     """
 
-    __slots__ = ("_calls", "_changed", "_entries", "_is_over", "_read_error", "_writes")
+    __slots__ = ("_calls", "_changed", "_entries", "_is_over", "_read_error", "_snapshot", "_writes")
 
     def __init__(self, calls: Calls) -> None:
         self._calls: Final = calls
-        self._entries: Final[dict[tuple[str, str, bytes], _Entry]] = {}
-        """By namespace, name and encoded key, since two handles may name one primitive."""
+        self._entries: Final[dict[Place, _Entry]] = {}
+        self._snapshot: dict[Place, bytes | None] = {}
+        """Rows that one transaction has read before this run."""
         self._changed: Final[set[tuple[str, str]]] = set()
         """The primitives in which a step may change any entry."""
         self._writes: Final[list[_Write | Step[Any]]] = []
@@ -269,7 +285,7 @@ class Transaction:
         place = handle._ref.namespace, handle._ref.name, encode_key(key[0]) if key else b""
         entry = self._entries.get(place)
         if entry is None:
-            entry = self._entries[place] = _Entry(handle, key, place[2], place[:2] in self._changed)
+            entry = self._entries[place] = _Entry(handle, key, place, place[:2] in self._changed)
         return entry
 
     def _write(self, entry: _Entry, handle: Any) -> _Write:
@@ -290,22 +306,40 @@ class Transaction:
         return [(entry.write or entry).body for entry in entries]
 
     async def _read(self, handle: Any, entries: list[_Entry]) -> None:
+        for entry in entries:
+            if entry.place in self._snapshot:
+                entry.note(self._snapshot[entry.place])
+        entries = [entry for entry in entries if entry.revision is None]
         try:
-            rows = await self._calls.read(handle, [entry.encoded_key for entry in entries])
+            rows = await self._calls.read(handle, [entry.place[2] for entry in entries]) if entries else []
         except Exception as error:
             self._read_error = error
             raise
         for entry, row in zip(entries, rows, strict=True):
-            if entry.revision is None:  # Otherwise another task of the function has read it meanwhile.
-                entry.revision = 0 if row is None else ENTRY_HEADER.unpack_from(row)[0]
-                entry.body = None if row is None else row[ENTRY_HEADER.size :]
+            entry.note(row)
 
-    # --- After the function ---------------------------------------------------------------------------
+    # --- For the loop ---------------------------------------------------------------------------------
+
+    async def _run(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
+        try:
+            running: Any = function(self)
+            if not isawaitable(running):
+                raise TypeError(f"{function!r} cannot be awaited: write it with `async def`, without `yield`")
+            result: T = await running
+        finally:
+            self._is_over = True
+        if iscoroutine(result):
+            result.close()
+            raise TypeError(
+                f"{function!r} has returned {result!r}, which never ran: await it, or give the blocking "
+                "client a plain function"
+            )
+        return result
 
     def _reads(self) -> list[_Entry]:
         return [entry for entry in self._entries.values() if entry.revision is not None]
 
-    def _transact(self, steps: list[Step[Any]]) -> Awaitable[object]:
+    def _transact(self, steps: list[Step[Any]]) -> Awaitable[Any]:
         if len(steps) > CALLS_MAX:
             raise TooLarge(
                 f"the function has used {len(steps)} keys and steps; at most {CALLS_MAX} are allowed: split "
@@ -321,7 +355,22 @@ class Transaction:
         return True
 
     async def _saw_one_moment(self) -> bool:
-        return len(self._reads()) <= 1 or await self._reads_hold()
+        reads = self._reads()
+        return (
+            len(reads) <= 1 or all(one.place in self._snapshot for one in reads) or await self._reads_hold()
+        )
+
+    async def _next_run(self) -> Transaction:
+        tx, reads = Transaction(self._calls), self._reads()
+        if not self._writes:
+            steps: list[Step[Any]] = [Step(one.handle, _row, (one.handle, one.place[2]), {}) for one in reads]
+            try:
+                rows = await self._transact(steps)
+                tx._snapshot = {one.place: row for one, row in zip(reads, rows, strict=True)}
+            except NotApplied as error:
+                if not isinstance(error.__cause__, TooLarge):  # Such values can still be read one by one.
+                    raise
+        return tx
 
     async def _commit(self) -> bool:
         """Returns False if a read is outdated. Then nothing has taken effect."""
@@ -344,7 +393,7 @@ class Transaction:
             # Of several failing steps, the error names any. So an outdated read may hide behind a given one.
             if (failed not in given and isinstance(error, ConditionFailed)) or not await self._reads_hold():
                 return False
-            text = str(error).removeprefix(f"step {error.index + 1}, ")
+            text = str(error).replace(f"step {error.index + 1}, {failed},", str(failed), 1)
             index = given.index(failed) if failed in given else -1
             raise type(error)(text, index) from error.__cause__
         return True
@@ -360,20 +409,27 @@ def _check_options(handle: Any, options: dict[str, Any]) -> None:
 
 def step_of(method: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Step[Any]:
     """Returns the step for the arguments of ``tx.step``."""
-    return method if isinstance(method, Step) and not args and not kwargs else step(method, *args, **kwargs)
+    if not isinstance(method, Step) or args or kwargs:
+        return step(method, *map(_consumed, args), **{name: _consumed(one) for name, one in kwargs.items()})
+    if any(isinstance(one, Iterator) for one in (*method.arguments, *method.options.values())):
+        raise TypeError(f"{method} has an iterator, which a second run would find empty: give it a list")
+    return method
+
+
+def _consumed(argument: Any) -> Any:
+    """At the commit, a generator would see later values of the function's variables."""
+    return [as_it_is_now(one) for one in argument] if isinstance(argument, Iterator) else argument
 
 
 async def run_atomically(calls: Calls, function: Callable[[Transaction], Awaitable[T]]) -> T:
     """Runs ``function`` until its reads hold. Any other error ends it, so no unknown outcome is repeated."""
     pauses, runs = Pauses(FIRST_PAUSE_S, PAUSE_S_MAX), count(1)
+    tx = Transaction(calls)
     while True:
-        tx = Transaction(calls)
         try:
-            try:
-                result = await function(tx)
-            finally:
-                tx._is_over = True
+            result = await tx._run(function)
         except Exception as error:
+            tx._writes.clear()
             if error is tx._read_error or await tx._saw_one_moment():
                 raise
         else:
@@ -385,6 +441,7 @@ async def run_atomically(calls: Calls, function: Callable[[Transaction], Awaitab
                 "check that it writes only through tx, or let fewer callers change these keys"
             )
         await calls.pause(pauses.next_s())
+        tx = await tx._next_run()
 
 
 publish(Transaction)

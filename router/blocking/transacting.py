@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import wraps
-from inspect import iscoroutine
+from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any, Final, Generic, Never, ParamSpec, TypeVar, overload
 
 from quorate.primitives.handles import atomically, holding
@@ -38,15 +38,11 @@ class Transacting(Remote):
         once. The rest is as for the async client."""
         if self._is_submitting:
             raise TypeError("atomically runs its function in the calling thread: call it directly")
+        if isgeneratorfunction(function) or isasyncgenfunction(function):
+            raise TypeError(f"the body of {function!r} would not run: return a list instead of `yield`")
 
         async def run(inner: atomically.Transaction) -> A:
-            result = function(Transaction(self, inner))
-            if iscoroutine(result):
-                result.close()
-                raise TypeError(
-                    f"nothing would await {function!r}: give a plain function, or use the async client"
-                )
-            return result
+            return function(Transaction(self, inner))
 
         return run_here(atomically.run_atomically(_Calls(self, timeout), wraps(function)(run)))
 
@@ -178,7 +174,7 @@ class _Calls(atomically.Calls):
     async def read(self, handle: Any, keys: list[bytes]) -> list[bytes | None]:
         return await self._wait(Turn(handle, READ), super().read, handle, keys)
 
-    def transact(self, steps: list[Step[Any]]) -> Awaitable[object]:
+    def transact(self, steps: list[Step[Any]]) -> Awaitable[Any]:
         return self._wait(turn_across_groups(one.method for one in steps), super().transact, steps)
 
     def pause(self, longest_s: float) -> Awaitable[None]:

@@ -35,7 +35,8 @@ class Transacting:
         are not part of the transaction.
 
         The function's exception is raised here, and nothing is written. A run may read some entries before
-        another transaction, and some after it. Such a run is repeated, even if it raises or only reads.
+        another transaction, and some after it. Such a run is repeated, even if it raises or only reads. The
+        next run then gets these entries from one snapshot, up to 1.5 MiB, so writers cannot starve a reader.
 
         Raises ``NotApplied`` if a ``tx.step`` fails although the reads hold. Its ``index`` counts the calls
         of ``tx.step`` from 0, and is -1 if the cluster has refused something else. After a cancellation,

@@ -7,6 +7,7 @@ import math
 import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
@@ -126,6 +127,62 @@ async def test_any_change_of_a_read_repeats_the_function_however_it_ends(shop, k
             assert await shop.atomically(partial(function, [], new, ending)) == [old, new]
 
 
+@pytest.mark.parametrize("raises", [False, True])
+async def test_writers_cannot_starve_a_function_that_writes_nothing(shop, raises):
+    entries, value, seen = shop.map("entries"), shop.value("value"), []
+
+    async def audit(tx):
+        first = await tx.get(value)
+        await shop.transact((value.set, len(seen)), (entries.put, "k", len(seen)), across_groups=True)
+        seen.append((first, await tx.get_many(entries, ["k", "absent"])))
+        if raises:
+            tx.remove(value)
+            raise TooPoor
+
+    with suppress(TooPoor):
+        await shop.atomically(audit)
+    assert seen == [(None, {"k": 0}), (0, {"k": 0})]
+
+
+@pytest.mark.parametrize("size", [1, 900_000])
+async def test_a_read_beyond_the_snapshot_is_checked(shop, size):
+    entries, runs = shop.map("entries", pinned=True), []
+    await entries.put_many(dict.fromkeys("ab", bytes(size)))
+
+    async def audit(tx):
+        runs.append(await tx.get(entries, "n", 0))
+        await tx.get_many(entries, ["a", "b", len(runs)])
+        if len(runs) < 3:
+            await entries.increment("n")
+
+    await shop.atomically(audit)
+    assert runs == [0, 1, 2]
+
+
+async def test_a_step_consumes_its_generator_at_once(shop):
+    names = shop.set("names")
+
+    async def function(tx):
+        for letter in "ab":
+            tx.step(names.add_all, (f"{letter}{number}" for number in range(2)))
+
+    await shop.atomically(function)
+    assert sorted([name async for name in names]) == ["a0", "a1", "b0", "b1"]
+
+
+async def test_a_function_that_has_not_run_to_its_end_commits_nothing(shop):
+    value = shop.value("value")
+
+    async def forgetful(tx):
+        tx.put(value, 1)
+        return tx.get(value)
+
+    for function, remedy in [(forgetful, "await it"), (lambda tx: tx.put(value, 1), "async def")]:
+        with pytest.raises(TypeError, match=remedy):
+            await shop.atomically(function)
+    assert await value.get() is None
+
+
 async def test_an_exception_writes_nothing(shop):
     entries = shop.map("entries")
 
@@ -148,7 +205,7 @@ async def test_a_failed_step_is_raised_with_its_place_and_cause(shop):
         tx.step(entries.increment, 3)
         tx.step(failing)
 
-    with pytest.raises(quorate.ConditionFailed, match=r"^remove\(\)") as unmet:
+    with pytest.raises(quorate.ConditionFailed, match=r"^remove\(\) of <.*> did not") as unmet:
         await shop.atomically(partial(function, quorate.step(entries.remove, 4)))
     with pytest.raises(quorate.NotApplied) as refused:
         await shop.atomically(partial(function, quorate.step(full.offer, 2)))
@@ -273,6 +330,7 @@ async def test_misuse_is_refused_with_its_remedy(shop, threaded):
             (ValueError, "tx.get", tx.step, entries.get, "k"),
             (ValueError, "another client", tx.get, threaded.map("m")._find(), "k"),
             (TypeError, "tx.step for other types", tx.get, queue),
+            (TypeError, "a list", tx.step, quorate.step(queue.offer_many, iter("ab"))),
             (TypeError, "default=", tx.get, value, 0),
             (TypeError, "one key", tx.put, entries, "k"),
             (TypeError, "no option 'revision'", partial(tx.put, revision=1), entries, "k", 1),
@@ -324,6 +382,11 @@ def test_threads_run_their_own_functions(threaded):
     assert (accounts.get("ann"), total.get(), jobs.stats().completed) == (Account(66), 12, 12)
 
 
+def test_a_threads_second_run_reads_a_snapshot(threaded):
+    entries = threaded.map("entries")
+    assert threaded.atomically(lambda tx: (tx.get_many(entries, [1, 2]), entries.increment(1))) == ({1: 1}, 2)
+
+
 def test_a_thread_reads_what_it_has_submitted(threaded):
     entries = threaded.map("entries")
     for number in range(20):
@@ -350,5 +413,7 @@ def test_the_blocking_client_refuses_a_function_that_it_cannot_run(threaded):
 
     with pytest.raises(TypeError, match="plain function"):
         threaded.atomically(function)
+    with pytest.raises(TypeError, match="yield"):
+        threaded.atomically(lambda tx: (yield))
     with pytest.raises(TypeError, match="call it directly"):
         threaded.submit(threaded.atomically, print)
