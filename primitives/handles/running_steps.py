@@ -188,7 +188,8 @@ class RunningStep:
 
     @property
     def may_branch(self) -> bool:
-        return self.is_across and bool(self.ref.spread) and self.part is None and self.branches is None
+        is_whole = self.place is None and self.branches is None
+        return self.is_across and bool(self.ref.spread) and self.part is None and is_whole
 
     def branch(
         self, keys: Sequence[bytes] | None, call: Callable[[int, list[int]], Awaitable[T]]
@@ -204,7 +205,7 @@ class RunningStep:
             branch = RunningStep(self._port, self._gathering, self._index, self._given)
             branch._method, branch._arguments = awaited, (call, number, own)
             branch._options, branch.place = _NO_OPTIONS, (number, found.spread)
-            branch._parent = self
+            branch._parent, branch.is_across = self, True
             self.branches.append(branch)
         return _FOR_ALL
 

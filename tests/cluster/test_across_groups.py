@@ -207,3 +207,24 @@ async def test_a_renewal_goes_before_the_expiry_that_has_waited_for_the_same_res
         await entries.put("k", 1, ttl=2)  # Less than the reservation's deadline.
         await abandon_a_put(client, entries)
     assert await entries.set_ttl("k", GUARD_S)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["map", "sorted_map"])
+async def test_a_read_whose_keys_exceed_a_request_shows_whole_transfers(client, kind):
+    options = {"partitions": 2} if kind == "map" else {}
+    sides = [getattr(client, kind)(name, **options) for name in (["one"] if options else ["one", "two"])]
+    keys, draws = [f"{number:0500}" for number in range(400)], random.Random(1)
+
+    async def transfer():
+        while True:
+            payer, payee = draws.sample(keys, 2)
+            await across(client, step(sides[0].increment, payer, -1), step(sides[-1].increment, payee))
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(transfer)
+        for _ in range(30):
+            found = await across(client, *[step(side.get_many, keys) for side in sides])
+            assert sum(sum(side.values()) for side in found) == 0
+        nursery.cancel_scope.cancel()
