@@ -393,9 +393,10 @@ class Transaction:
             # Of several failing steps, the error names any. So an outdated read may hide behind a given one.
             if (failed not in given and isinstance(error, ConditionFailed)) or not await self._reads_hold():
                 return False
-            text = str(error).replace(f"step {error.index + 1}, {failed},", str(failed), 1)
+            cause = error.__cause__
+            how = "did not meet its condition" if isinstance(error, ConditionFailed) else f"failed: {cause}"
             index = given.index(failed) if failed in given else -1
-            raise type(error)(text, index) from error.__cause__
+            raise type(error)(f"{failed} {how}; no step took effect", index) from cause
         return True
 
 

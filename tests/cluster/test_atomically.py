@@ -230,6 +230,19 @@ async def test_a_task_and_a_lock_outlast_a_repeated_run(shop):
             await shop.atomically(function)
 
 
+async def test_the_error_for_an_overdue_task_shows_no_inner_step_number(shop):
+    jobs = shop.work_queue("jobs")
+    await jobs.submit("job")
+
+    async def function(tx):
+        tx.step(overdue.complete)
+
+    overdue = await jobs.take(limit=0.05)
+    async with await jobs.take():
+        with pytest.raises(quorate.ConditionFailed, match=r"^complete\(\) of .*lost"):
+            await shop.atomically(function)
+
+
 async def test_an_unknown_outcome_is_never_repeated(shop):
     entries = shop.map("entries")
 
