@@ -26,6 +26,9 @@ _TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
 _DONE: Final = Answer(Code.OK, Revision(0), b"")
 CROWDED_MS: Final = 1000
 """How long a slot counts as crowded, and the longest pause for it."""
+PATIENCE_MS: Final = 1000
+"""How long an attempt that has reservations waits for the next. With a leader's ``STALE_US``, that stays
+below their ``DEADLINE_MS``."""
 
 
 class State(Enum):
@@ -178,6 +181,15 @@ class Coordinator:
         call = self._new_call(CallKind.QUERY, CatalogOp.FINISH, at, args, b"")
         self._finishing[call] = at
         self._dispatcher.start(now_ms, call)
+
+    def on_sending(self, now_ms: int, call: Call) -> None:
+        """Gives the attempt up if it has reservations, and its next PREPARE has waited for long.
+
+        Otherwise the reservations would expire in a long line, and the attempt would still take its turn.
+        Then every turn goes to an attempt that cannot commit, and the line never gets shorter. A leader
+        returns each PREPARE that has waited for long, so none gets its turn without passing here."""
+        if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > PATIENCE_MS:
+            call.refusal = call.refusal or _TRY_AGAIN
 
     # --- Answers ------------------------------------------------------------------------------------
 

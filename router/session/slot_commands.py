@@ -34,7 +34,10 @@ class Pace:
 
     def sent(self, now_ms: int, call: Call) -> None:
         call.sends += 1
-        if self.waiting_since_ms is None and not call.deferred:
+        if call.deferred:
+            if call.type == Type.CATALOG and call.owner is not None:
+                call.owner.on_sending(now_ms, call)
+        elif self.waiting_since_ms is None:
             self.waiting_since_ms = now_ms
 
     def block(self, now_ms: int, hint_ms: int = 0) -> None:

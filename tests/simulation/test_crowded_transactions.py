@@ -5,12 +5,14 @@ import random
 import pytest
 import trio
 
+from quorate.router.slots import slot_of_name
 from tests.helpers.chance import SEED
 from tests.helpers.quiet_streams import tell
 from tests.helpers.slot_order import names_in_slot_order
 
 TURNS_A_TIMEOUT = 10
 CALLERS = 3 * TURNS_A_TIMEOUT
+BACKLOG_S = 12
 
 
 async def story(clients, commits, world):
@@ -47,3 +49,32 @@ def test_callers_with_equal_timeouts_keep_committing(clients):
     tell(story, clients, commits)
     # About a quarter of the turns succeed, and none without the pauses.
     assert len([at for at in commits if 0 <= at < 4]) >= 4 * TURNS_A_TIMEOUT / 8
+
+
+async def backlog(clients, world):
+    """Each caller reserves a key of its own, and then queues for a shared counter. Many later slots make each
+    turn slow, so that the line outlasts the reservations."""
+    clients = await world.clients(clients)
+    salt = (await clients[0].shard_map()).salt
+    own, *shared = sorted(map(str, range(20)), key=lambda name: slot_of_name(salt, "", name))
+
+    async def order(client, key):
+        adds = [(client.counter(name).add, 1) for name in shared]
+        await client.transact((client.map(own, pinned=True).put, key, 1), *adds, across_groups=True)
+
+    await order(clients[0], "first")
+    began = trio.current_time()
+    await order(clients[0], "second")
+    turn_s = trio.current_time() - began
+    count = int(BACKLOG_S / turn_s)
+    async with trio.open_nursery() as callers:
+        for number in range(count):
+            callers.start_soon(order, clients[number % len(clients)], number)
+    assert await clients[0].counter(shared[0]).get() == 2 + count
+    turns = (trio.current_time() - began) / turn_s
+    assert turns < 2 * count
+
+
+@pytest.mark.parametrize("clients", [1, 20])
+def test_a_line_that_outlasts_the_reservations_wastes_few_turns(clients):
+    tell(backlog, clients)
