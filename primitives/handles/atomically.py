@@ -5,7 +5,8 @@ Nothing that it has decided may reach the caller until one transaction has check
 them. That holds for its writes, its result and its exception.
 
 Under steady writes, that check would fail for ever for a function that reads many keys. So if a run that
-writes nothing is outdated, one transaction reads its keys for the next run, which then needs no check.
+writes nothing is outdated, one transaction reads its keys for the next run, which then needs no check. If
+that run wants other keys of a map, the following snapshots cover the whole map (``map_moments.py``).
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.handles.copies import as_it_is_now
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort
 from quorate.primitives.handles.many import fetch_many, several
+from quorate.primitives.handles.map_moments import Moment, moment_of, rows_at
 from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, step
 from quorate.primitives.handles.values import D, V
 from quorate.primitives.public import publish
@@ -70,6 +72,9 @@ class Calls:
         if len(keys) == 1:
             return [await _row(handle, keys[0])]
         return await fetch_many(handle._port, handle._ref, maps.QueryOp.GET_MANY, keys, LINEARIZABLE)
+
+    def read_at(self, handle: Map, moment: Moment, keys: list[bytes]) -> Awaitable[dict[bytes, bytes | None]]:
+        return rows_at(handle._port, handle._ref, moment, keys)
 
     def transact(self, steps: list[Step[Any]]) -> Awaitable[Any]:
         return self._transact(*steps, across_groups=True)
@@ -150,13 +155,24 @@ class Transaction:
     Its methods raise RuntimeError once the function has returned.
     """
 
-    __slots__ = ("_calls", "_changed", "_entries", "_is_over", "_read_error", "_snapshot", "_writes")
+    __slots__ = (
+        "_calls",
+        "_changed",
+        "_entries",
+        "_is_over",
+        "_moments",
+        "_read_error",
+        "_snapshot",
+        "_writes",
+    )
 
     def __init__(self, calls: Calls) -> None:
         self._calls: Final = calls
         self._entries: Final[dict[Place, _Entry]] = {}
         self._snapshot: dict[Place, bytes | None] = {}
         """Rows that one transaction has read before this run."""
+        self._moments: dict[tuple[str, str], Moment] = {}
+        """The maps that it has covered as a whole."""
         self._changed: Final[set[tuple[str, str]]] = set()
         """The primitives in which a step may change any entry."""
         self._writes: Final[list[_Write | Step[Any]]] = []
@@ -306,17 +322,26 @@ class Transaction:
         return [(entry.write or entry).body for entry in entries]
 
     async def _read(self, handle: Any, entries: list[_Entry]) -> None:
-        for entry in entries:
-            if entry.place in self._snapshot:
-                entry.note(self._snapshot[entry.place])
-        entries = [entry for entry in entries if entry.revision is None]
         try:
+            if self._snapshot:
+                await self._read_snapshot(handle, entries)
+            entries = [entry for entry in entries if entry.revision is None]
             rows = await self._calls.read(handle, [entry.place[2] for entry in entries]) if entries else []
         except Exception as error:
             self._read_error = error
             raise
         for entry, row in zip(entries, rows, strict=True):
             entry.note(row)
+
+    async def _read_snapshot(self, handle: Any, entries: list[_Entry]) -> None:
+        moment = self._moments.get(entries[0].place[:2])
+        keys = [entry.place[2] for entry in entries if entry.place not in self._snapshot]
+        rows = await self._calls.read_at(handle, moment, keys) if moment and keys else {}
+        for entry in entries:
+            if entry.revision is None and entry.place[2] in rows:
+                self._snapshot[entry.place] = rows[entry.place[2]]
+            if entry.place in self._snapshot:
+                entry.note(self._snapshot[entry.place])
 
     # --- For the loop ---------------------------------------------------------------------------------
 
@@ -363,14 +388,25 @@ class Transaction:
     async def _next_run(self) -> Transaction:
         tx, reads = Transaction(self._calls), self._reads()
         if not self._writes:
-            steps: list[Step[Any]] = [Step(one.handle, _row, (one.handle, one.place[2]), {}) for one in reads]
+            missed = [
+                one for one in reads if one.place not in self._snapshot or one.place[:2] in self._moments
+            ]
+            whole = {one.place[:2]: one.handle for one in missed if one.key and self._snapshot}
             try:
-                rows = await self._transact(steps)
-                tx._snapshot = {one.place: row for one, row in zip(reads, rows, strict=True)}
-            except NotApplied as error:
-                if not isinstance(error.__cause__, TooLarge):  # Such values can still be read one by one.
+                await tx._take_snapshot(reads, whole)
+            except (NotApplied, TooLarge) as error:  # Too much for one transaction is read one by one.
+                if not isinstance(error.__cause__ or error, TooLarge):
                     raise
         return tx
+
+    async def _take_snapshot(self, reads: list[_Entry], whole: dict[tuple[str, str], Map]) -> None:
+        steps: list[Step[Any]] = [Step(one, moment_of, (one._port, one._ref), {}) for one in whole.values()]
+        steps += [Step(one.handle, _row, (one.handle, one.place[2]), {}) for one in reads]
+        results = await self._transact(steps)
+        self._moments = {
+            name: one for name, one in zip(whole, results, strict=False) if isinstance(one, Moment)
+        }
+        self._snapshot = {one.place: row for one, row in zip(reads, results[len(whole) :], strict=True)}
 
     async def _commit(self) -> bool:
         """Returns False if a read is outdated. Then nothing has taken effect."""

@@ -8,6 +8,7 @@ from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any, Final, Generic, Never, ParamSpec, TypeVar, overload
 
 from quorate.primitives.handles import atomically, holding
+from quorate.primitives.handles.map_moments import Moment
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
 from quorate.primitives.wire.codec import Key
@@ -173,6 +174,9 @@ class _Calls(atomically.Calls):
 
     async def read(self, handle: Any, keys: list[bytes]) -> list[bytes | None]:
         return await self._wait(Turn(handle, READ), super().read, handle, keys)
+
+    def read_at(self, handle: Any, moment: Moment, keys: list[bytes]) -> Awaitable[dict[bytes, bytes | None]]:
+        return self._wait(Turn(handle, READ), super().read_at, handle, moment, keys)
 
     def transact(self, steps: list[Step[Any]]) -> Awaitable[Any]:
         return self._wait(turn_across_groups(one.method for one in steps), super().transact, steps)

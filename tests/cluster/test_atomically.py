@@ -144,6 +144,27 @@ async def test_writers_cannot_starve_a_function_that_writes_nothing(shop, raises
     assert seen == [(None, {"k": 0}), (0, {"k": 0})]
 
 
+@pytest.mark.parametrize("kind", ["map", "sorted_map"])
+@pytest.mark.parametrize("change", ["nothing", "put", "remove", "write"])
+async def test_writers_cannot_starve_a_reader_whose_keys_depend_on_a_busy_entry(shop, kind, change):
+    orders, last = getattr(shop, kind)("orders"), shop.value("last")
+
+    async def latest(tx):
+        number = await tx.get(last, default=0)
+        if number == 3:
+            return "too many runs"
+        await shop.transact((last.set, number + 1), (orders.put, number + 1, "new"), across_groups=True)
+        if change != "nothing":
+            await (orders.remove(number) if change == "remove" else orders.put(number, "paid"))
+        found = await tx.get_many(orders, [number, *[3] * (number == 2), -number - 1])
+        if change == "write" and number == 2:
+            tx.put(orders, "copy", found[number])
+        return found
+
+    assert await shop.atomically(latest) == ("too many runs" if change == "write" else {2: "new"})
+    assert not await orders.contains("copy")
+
+
 @pytest.mark.parametrize("size", [1, 900_000])
 async def test_a_read_beyond_the_snapshot_is_checked(shop, size):
     entries, runs = shop.map("entries", pinned=True), []
@@ -398,6 +419,17 @@ def test_threads_run_their_own_functions(threaded):
 def test_a_threads_second_run_reads_a_snapshot(threaded):
     entries = threaded.map("entries")
     assert threaded.atomically(lambda tx: (tx.get_many(entries, [1, 2]), entries.increment(1))) == ({1: 1}, 2)
+
+
+def test_a_threads_third_run_reads_any_key_from_a_snapshot(threaded):
+    entries = threaded.map("entries")
+
+    def follow(tx):
+        number = tx.get(entries, "last", 0)
+        entries.put_many({"last": number + 1, number: "later"})
+        return number, tx.get(entries, number)
+
+    assert threaded.atomically(follow, timeout=GUARD_S) == (2, None)
 
 
 def test_a_thread_reads_what_it_has_submitted(threaded):
