@@ -10,7 +10,7 @@ import ast
 import inspect
 
 from quorate.primitives.types.machine.machine_base import StateMachine, StateTable
-from quorate.primitives.types.machine.machine_branches import definition, sources_of
+from quorate.primitives.types.machine.machine_frozen.branches import definition, sources_of
 from quorate.primitives.types.machine.machine_tables import DictRows, Rows
 
 
