@@ -188,7 +188,7 @@ class TestedMachine:
 
     @property
     def kind(self) -> type[StateMachine]:
-        """The class that calls name. Set a class with a higher ``VERSION`` to upgrade the machine."""
+        """The class that calls name. Set the next version, and the next command upgrades the machine."""
         return self._kind
 
     @kind.setter
@@ -200,6 +200,14 @@ class TestedMachine:
     def call(self, command: str, *arguments: Value) -> Any:
         """Runs a command from a client that lives as long as this object; see :meth:`Caller.call`."""
         return self._caller.call(command, *arguments)
+
+    def upgrade(self) -> int:
+        """Converts the rows for :attr:`kind` without a command. Returns the version that runs now."""
+        args: list[Any] = [machine_name(self.kind), self.kind.VERSION]
+        answer = self._caller._send(
+            "upgrade", self._primitive, type=MachineMachine.TYPE, op=Op.UPGRADE, args=args, body=b""
+        )
+        return int(read_value(answer.result))
 
     def ask(self, query: str, *arguments: Value) -> Any:
         """Returns the result of a query."""

@@ -2913,7 +2913,7 @@ class Machine(Handle):
 
     ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` is another one. The
     nodes must have it: ``quorate serve --machine MODULE``. The first call creates the machine. With a class
-    of a higher ``VERSION`` than the machine's, the first call upgrades it, once all nodes know that version.
+    of a higher version than the machine's, the first command upgrades it, once all nodes know that version.
     Without ``kind`` you use the machine as it is.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
@@ -2929,8 +2929,20 @@ class Machine(Handle):
         self, query: str, *arguments: codec.Value, read: ReadLevel | None = None,
         timeout: float | None = None
     ) -> Any:
-        """Returns the result of the query with this name, or None if the machine does not exist."""
+        """Returns the result of the query with this name, or None if the machine does not exist. Raises
+        UpgradeNeeded if the machine runs an older version than ``kind``, and that class says ``version=``.
+        """
         return self._call(timeout, "ask", query, *arguments, read=read)
+
+    def upgrade(self, *, timeout: float | None = None) -> int:
+        """Converts the machine to the version of ``kind``, as its next command would. Returns the version
+        that it runs now, which may be a later one. Needs feature level 15.
+        """
+        return self._call(timeout, "upgrade")
+
+    def version(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the version that the machine runs; 0 before its first command. Needs feature level 15."""
+        return self._call(timeout, "version", read=read)
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,

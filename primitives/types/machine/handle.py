@@ -40,7 +40,7 @@ class Machine(WatchedHandle):
 
     ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` is another one. The
     nodes must have it: ``quorate serve --machine MODULE``. The first call creates the machine. With a class
-    of a higher ``VERSION`` than the machine's, the first call upgrades it, once all nodes know that version.
+    of a higher version than the machine's, the first command upgrades it, once all nodes know that version.
     Without ``kind`` you use the machine as it is.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
@@ -85,12 +85,26 @@ class Machine(WatchedHandle):
         return read_value(answer.result)
 
     async def ask(self, query: str, *arguments: Value, read: ReadLevel | None = None) -> Any:
-        """Returns the result of the query with this name, or None if the machine does not exist."""
+        """Returns the result of the query with this name, or None if the machine does not exist. Raises
+        UpgradeNeeded if the machine runs an older version than ``kind``, and that class says ``version=``."""
         args: list[Any] = [self._class, self._version, query]
         answer = await self._port.query(
             self._ref, QueryOp.ASK, args, _encode(arguments), read=read or self._read
         )
         return None if answer is None or answer.code != Code.OK else read_value(answer.result)
+
+    async def upgrade(self) -> int:
+        """Converts the machine to the version of ``kind``, as its next command would. Returns the version
+        that it runs now, which may be a later one. Needs feature level 15."""
+        if not self._class:
+            raise ValueError("an upgrade needs the new version: open the state machine with kind")
+        answer = await self._port.command(self._ref, Op.UPGRADE, [self._class, self._version])
+        return int(read_value(answer.result))
+
+    async def version(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the version that the machine runs; 0 before its first command. Needs feature level 15."""
+        answer = await self._port.query(self._ref, QueryOp.VERSION, [], read=read or self._read)
+        return 0 if answer is None else int(read_value(answer.result))
 
     def watch(
         self,

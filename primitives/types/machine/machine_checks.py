@@ -201,7 +201,6 @@ class Search:
                     continue
                 seen.add(root)
                 found = [*search._forgotten(root), *search._replaced(root), *_roots_of_numbers(root)]
-                found += search._later_versions(root)
                 if root not in checked:
                     found += search._within(root)
                 yield from ((search._path, line, text) for line, text in found)
@@ -284,20 +283,10 @@ class Search:
                     text = f"{root.name}.{name} replaces quorate.StateMachine.{name}, also in self.{name}"
                     yield node.lineno, f"{text}: rename it, or write super().{name} for the original"
 
-    def _later_versions(self, root: Definition) -> Iterator[tuple[int, str]]:
-        """Each use of a subclass in a state machine, as when a new version has taken over its name."""
-        if isinstance(root, ast.ClassDef) and self._is_machine(root):
-            for node in ast.walk(root):
-                named = self._classes.get(name_of(node), root)
-                if isinstance(node, ast.Name) and named is not root and root.body[0] in self._lineage(named):
-                    text = f"{node.id} is a later version, so it changes what {root.name} does"
-                    yield node.lineno, f"{text}: write {root.name}"
-
     def _forgotten(self, root: Definition) -> Iterator[tuple[int, str]]:
         """Each line that changes something which does not last."""
         remedy = "keep what must last in a quorate.StateTable"
         lasting = frozenset(_containers(self.tree.body))
-        tables: frozenset[str] = frozenset()
         if isinstance(root, ast.ClassDef) and self._is_machine(root):
             body = list(self._lineage(root))
             tables = frozenset(f"self.{name}" for name in _containers(body, frozenset(("StateTable",))))
@@ -309,15 +298,9 @@ class Search:
             lasting |= {
                 f"{owner}.{name}" for owner in ("cls", "self", root.name) for name in _containers(body)
             }
-        for copy in _lost_copies(root, tables):
-            yield copy.lineno, f"{copy.id} is a copy, and the table does not change with it: set the row anew"
-        for one in _changes(root, lasting, tables):
-            text = ast.unparse(one)
-            if _is_row(one, tables):
-                text += " is a copy, and the table does not change with it: set the row anew"
-            else:
-                text += f" is forgotten when the node restarts, and then replicas differ: {remedy}"
-            yield one.lineno, text
+        for one in _changes(root, lasting):
+            text = f"{ast.unparse(one)} is forgotten when the node restarts, and then replicas differ"
+            yield one.lineno, f"{text}: {remedy}"
 
     def _within(self, node: ast.AST, known: frozenset[str] = frozenset()) -> Iterator[tuple[int, str]]:
         """The problems in a part of a function or class. ``known``: the variables of the functions around it,
@@ -439,8 +422,8 @@ def _is_container(node: ast.expr | None, kinds: frozenset[str] = _CONTAINERS) ->
     return isinstance(node, (ast.Dict, ast.DictComp, ast.List, ast.ListComp, ast.Set, ast.SetComp))
 
 
-def _changes(node: ast.AST, lasting: frozenset[str], tables: frozenset[str]) -> Iterator[ast.expr]:
-    """Each place that changes one of the containers ``lasting``, or a value that it has read from a table."""
+def _changes(node: ast.AST, lasting: frozenset[str]) -> Iterator[ast.expr]:
+    """Each place that changes one of the containers ``lasting``."""
     if isinstance(node, _SCOPES):
         names = [one.arg for one in (*node.args.posonlyargs, *node.args.args)]
         defaults: list[tuple[str, ast.expr | None]]
@@ -449,45 +432,17 @@ def _changes(node: ast.AST, lasting: frozenset[str], tables: frozenset[str]) -> 
         lasting = lasting - _variables(node) | {name for name, value in defaults if _is_container(value)}
     targets = node.targets if isinstance(node, ast.Delete) else _targets(node)
     changed = [one.value for one in targets if isinstance(one, ast.Subscript)]
-    gives = False
     if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in _CHANGING:
         changed = [node.func.value]
-        gives = node.func.attr in ("pop", "popitem", "popleft", "setdefault")  # perhaps only to read
     for one in changed:
-        if ast.unparse(one) in lasting or (not gives and _is_row(one, tables)):
+        if ast.unparse(one) in lasting:
             yield one
     for part in ast.iter_child_nodes(node):
-        yield from _changes(part, lasting, tables)
+        yield from _changes(part, lasting)
 
 
 def _updates_table(node: ast.AST, tables: frozenset[str]) -> bool:
     return isinstance(node, ast.AugAssign) and ast.unparse(node.target) in tables
-
-
-def _lost_copies(root: Definition, tables: frozenset[str]) -> Iterator[ast.Name]:
-    """Each change of a variable that has a table's value, if the method never passes that value on."""
-    for function in (one for one in root.body if isinstance(one, ast.FunctionDef)):
-        nodes = list(ast.walk(function))
-        copies = {_copy_in(node, tables) for node in nodes} - {""}
-        used = [node.value for node in nodes if isinstance(node, (ast.Attribute, ast.Subscript))]
-        used += [node.test for node in nodes if isinstance(node, ast.If)]
-        for test in (node for node in nodes if isinstance(node, (ast.Compare, ast.UnaryOp))):
-            used += [one for one in ast.iter_child_nodes(test) if isinstance(one, ast.Name)]
-        copies -= {name_of(node) for node in nodes if _is_read(node) and node not in used}
-        for statement in function.body:
-            changed = _changes(statement, frozenset(copies), frozenset())
-            yield from (one for one in changed if isinstance(one, ast.Name) and one.id in copies)
-
-
-def _copy_in(node: ast.AST, tables: frozenset[str]) -> str:
-    """The variable to which a statement gives a table's value; empty if there is none."""
-    if isinstance(node, ast.Assign) and _is_row(node.value, tables):
-        return name_of(node.targets[0])
-    if isinstance(node, ast.For):
-        source = ast.unparse(node.iter).removeprefix("list(").partition("(")[0]
-        if source.rpartition(".")[0] in tables:
-            return name_of(node.target.elts[-1] if isinstance(node.target, ast.Tuple) else node.target)
-    return ""
 
 
 def _roots_of_numbers(node: ast.AST) -> Iterator[tuple[int, str]]:
@@ -514,15 +469,6 @@ def _error(node: ast.Raise) -> str:
 
 def _takes_only_self(arguments: ast.arguments) -> bool:
     return len(arguments.posonlyargs + arguments.args) == 1 and arguments.vararg is None
-
-
-def _is_row(node: ast.expr, tables: frozenset[str]) -> bool:
-    """Whether an expression is what a table gives for a key, or a part of that."""
-    while isinstance(node, ast.Subscript):
-        node = node.value
-        if ast.unparse(node) in tables:
-            return True
-    return isinstance(node, ast.Call) and ast.unparse(node.func) in {f"{table}.get" for table in tables}
 
 
 def _project_file(module: str, user: str) -> Path | None:

@@ -6401,8 +6401,8 @@ func (h Log[V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // WithKind is the class, or its name, which stands for its version 1; "Seats:2" is another one. The nodes
 // must have it: quorate serve --machine MODULE. The first call creates the machine. With a class of a higher
-// VERSION than the machine's, the first call upgrades it, once all nodes know that version. Without WithKind
-// you use the machine as it is.
+// version than the machine's, the first command upgrades it, once all nodes know that version. Without
+// WithKind you use the machine as it is.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // command takes effect exactly once, however often the client has to send it. [ErrCommandRefused] has the
@@ -6451,11 +6451,41 @@ func (h MachineSteps[K, V]) Ask(query string, arguments []V, options ...Option) 
 	return s
 }
 
-// Ask returns the result of the query with this name, or nothing if the machine does not exist.
+// Ask returns the result of the query with this name, or nothing if the machine does not exist. Fails with
+// [ErrUpgradeNeeded] if the machine runs an older version than WithKind, and that class says version=.
 //
 // Options: [WithRead].
 func (h Machine[K, V]) Ask(ctx context.Context, query string, arguments []V, options ...Option) (V, error) {
 	return h.Step().Ask(query, arguments, options...).run(ctx)
+}
+
+var methodMachine_Upgrade = method{path: "/quorate.v1.MachineService/Upgrade"}
+
+// Upgrade is [Machine.Upgrade] as a step.
+func (h MachineSteps[K, V]) Upgrade() *Step[int64] {
+	s := newStep(&h.handle, &methodMachine_Upgrade, nil, getInt)
+	return s
+}
+
+// Upgrade converts the machine to the version of WithKind, as its next command would. Returns the version
+// that it runs now, which may be a later one. Needs feature level 15.
+func (h Machine[K, V]) Upgrade(ctx context.Context) (int64, error) {
+	return h.Step().Upgrade().run(ctx)
+}
+
+var methodMachine_Version = method{path: "/quorate.v1.MachineService/Version", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+
+// Version is [Machine.Version] as a step.
+func (h MachineSteps[K, V]) Version(options ...Option) *Step[int64] {
+	s := newStep(&h.handle, &methodMachine_Version, options, getInt)
+	return s
+}
+
+// Version returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+//
+// Options: [WithRead].
+func (h Machine[K, V]) Version(ctx context.Context, options ...Option) (int64, error) {
+	return h.Step().Version(options...).run(ctx)
 }
 
 var methodMachine_Watch = method{path: "/quorate.v1.MachineService/Watch", position: 2, options: []parameter{{"WithKey", 2, "key"}, {"WithPrefix", 3, "key"}, {"After", 4, "position"}, {"WithProgress", 5, "bool"}}}

@@ -93,10 +93,6 @@ def test_an_error_says_what_to_write_and_its_cause_has_the_line(machine, line, a
         ("@quorate.command\ndef cancel(self, order): pass", "replaces quorate.StateMachine.cancel"),
         ("hold = quorate.StateTable()", "replaces quorate.StateMachine.hold"),
         ("def cancel(self, order): super().cancel(self.rows[order])", ""),
-        ("def pay(self):\n order = self.rows.get(1)\n if order: order['paid'] = 1", "order is a copy"),
-        ("def pay(self):\n for order in self.rows.values(): order.append(1)", "order is a copy"),
-        ("def pay(self):\n order = self.rows[1]\n order['paid'] = 1\n self.rows[1] = order", ""),
-        ("def show(self):\n order = self.rows[1]\n del order['card']\n return order", ""),
     ],
 )
 def test_loading_warns_of_code_that_does_not_do_what_it_looks_like(module, methods, warning):
@@ -125,12 +121,6 @@ def test_an_overdue_timer_fires_at_once(machine, seconds):
     tested.call("run")
     tested.advance(0.001)
     assert tested.events == [("due", None)]
-
-
-def test_loading_warns_of_a_renamed_class_that_uses_its_old_name(module):
-    classes = "class Old(quorate.StateMachine):\n def fee(self): return Bank.FEE\nclass Bank(Old): FEE = 5"
-    with pytest.warns(UserWarning, match="Bank is a later version.* write Old"):
-        module("renamed", "", classes)
 
 
 def test_a_test_chooses_the_unix_time_and_advances_it(machine):

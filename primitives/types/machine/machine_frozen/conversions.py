@@ -3,7 +3,7 @@
 An upgrade takes a state machine through each version in turn. A later class inherits a conversion, or calls
 it through ``super()``, so each conversion is wrapped, and does nothing for rows that it has converted.
 
-A method that branches on its argument ``former`` may serve several versions; ``machine_frozen/branches.py`` finds
+A method that branches on its argument ``former`` may serve several versions; ``branches.py`` finds
 out which. If it has code for an older version, it replaces the conversions in between. If it has code for a
 later version, it runs again. These rules decide what log entries do, so they cannot change without a feature
 level.

@@ -10,8 +10,8 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p><code>kind</code> is the class, or its name, which stands for its version 1;
  * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
- * MODULE</code>. The first call creates the machine. With a class of a higher <code>VERSION</code>
- * than the machine's, the first call upgrades it, once all nodes know that version. Without
+ * MODULE</code>. The first call creates the machine. With a class of a higher version than the
+ * machine's, the first command upgrades it, once all nodes know that version. Without
  * <code>kind</code> you use the machine as it is.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
@@ -40,12 +40,33 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Returns the result of the query with this name, or nothing if the machine does not exist.
+     * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
+     * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and that class
+     * says <code>version=</code>.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
     public V ask(String query, Collection<? extends V> arguments, Option... options) {
         return step().ask(query, arguments, options).call();
+    }
+
+    /**
+     * Converts the machine to the version of <code>kind</code>, as its next command would. Returns the
+     * version that it runs now, which may be a later one. Needs feature level 15.
+     *
+     * @param options <code>timeout</code>
+     */
+    public long upgrade(Option... options) {
+        return step().upgrade(options).call();
+    }
+
+    /**
+     * Returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public long version(Option... options) {
+        return step().version(options).call();
     }
 
     /**
@@ -120,12 +141,33 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the result of the query with this name, or nothing if the machine does not exist.
+         * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
+         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and that class
+         * says <code>version=</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
         public CompletableFuture<V> ask(String query, Collection<? extends V> arguments, Option... options) {
             return step().ask(query, arguments, options).start();
+        }
+
+        /**
+         * Converts the machine to the version of <code>kind</code>, as its next command would. Returns the
+         * version that it runs now, which may be a later one. Needs feature level 15.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Long> upgrade(Option... options) {
+            return step().upgrade(options).start();
+        }
+
+        /**
+         * Returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Long> version(Option... options) {
+            return step().version(options).start();
         }
 
         /**
@@ -189,7 +231,9 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the result of the query with this name, or nothing if the machine does not exist.
+         * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
+         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and that class
+         * says <code>version=</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -200,6 +244,29 @@ public final class DistributedMachine<K, V> {
                 .option(4, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
                 .step(in -> in.one(1, v));
+        }
+
+        /**
+         * Converts the machine to the version of <code>kind</code>, as its next command would. Returns the
+         * version that it runs now, which may be a later one. Needs feature level 15.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Long> upgrade(Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Upgrade", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Long> version(Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Version", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
+                .step(in -> in.one(1, Codec.INT));
         }
 
         /**

@@ -986,8 +986,8 @@ public class Primitives {
      *
      * <p><code>kind</code> is the class, or its name, which stands for its version 1;
      * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
-     * MODULE</code>. The first call creates the machine. With a class of a higher <code>VERSION</code>
-     * than the machine's, the first call upgrades it, once all nodes know that version. Without
+     * MODULE</code>. The first call creates the machine. With a class of a higher version than the
+     * machine's, the first command upgrades it, once all nodes know that version. Without
      * <code>kind</code> you use the machine as it is.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
@@ -1015,8 +1015,8 @@ public class Primitives {
      *
      * <p><code>kind</code> is the class, or its name, which stands for its version 1;
      * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
-     * MODULE</code>. The first call creates the machine. With a class of a higher <code>VERSION</code>
-     * than the machine's, the first call upgrades it, once all nodes know that version. Without
+     * MODULE</code>. The first call creates the machine. With a class of a higher version than the
+     * machine's, the first command upgrades it, once all nodes know that version. Without
      * <code>kind</code> you use the machine as it is.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While

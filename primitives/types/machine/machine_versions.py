@@ -1,0 +1,85 @@
+"""The rules of a state machine's class that says ``version=``.
+
+Each such version derives from the previous one. So every node that has a class also has all conversions up to
+it, and chooses the same ones.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from typing import Any, Final
+
+VERSION_MAX: Final = 0xFFFF_FFFF
+_INSTEAD: Final = {
+    "upgraded": "name each conversion after the version that it reads, such as from_1(self)",
+    "VERSION": "remove it",
+    **dict.fromkeys(("_context", "_reads", "_view"), "rename it, since quorate.StateMachine uses that name"),
+}
+"""The names that such a class must not define, each with its remedy."""
+
+
+def is_declared(kind: type | None) -> bool:
+    """Whether a class says ``version=``."""
+    return hasattr(kind, "_quorate_is_declared")
+
+
+def declare(kind: Any, version: object, base: type) -> None:
+    """Gives a new subclass of ``base`` its name and version. Raises TypeError if it breaks a rule."""
+    title = kind.__name__
+    if type(version) is not int or not 1 <= version <= VERSION_MAX:
+        raise TypeError(f"{title} has version={version!r}: number the versions 1, 2, 3")
+    for name, remedy in _INSTEAD.items():
+        if name in vars(kind):
+            raise TypeError(f"{title} has version=, so it cannot define {name}: {remedy}")
+    if version == 1:
+        kind.NAME = vars(kind).get("NAME") or title
+    else:
+        kind.NAME = _inherited_name(kind, version, base)
+        if f"from_{version - 1}" not in vars(kind):
+            raise TypeError(
+                f"{title} lacks from_{version - 1}(self), which converts the rows of version {version - 1}: "
+                "define it, even if it does nothing"
+            )
+    for name in vars(kind):
+        if re.fullmatch(r"from_[0-9]+", name):
+            _check_conversion(kind, name, version)
+    kind.VERSION, kind._quorate_is_declared = version, True
+
+
+def _inherited_name(kind: Any, version: int, base: type) -> str:
+    title = kind.__name__
+    bases: list[Any] = [one for one in kind.__mro__[1:] if issubclass(one, base) and one is not base]
+    # A mixin may derive from StateMachine, too, and then counts as a version 1.
+    bases = [one for one in bases if is_declared(one)] or bases
+    previous = max(bases, key=lambda one: one.VERSION, default=None)
+    if previous is None:
+        raise TypeError(f"{title} has version={version}: derive it from the class of version {version - 1}")
+    previous = bases[0] if is_declared(previous) else previous
+    if version != previous.VERSION + 1:
+        raise TypeError(
+            f"{title} has version={version}, but derives from {previous.__name__}, which is version "
+            f"{previous.VERSION}: derive each version from the one before it"
+        )
+    name: str = previous.NAME or previous.__name__
+    if vars(kind).get("NAME", name) != name:
+        raise TypeError(f"{title} is a version of {name}, but has NAME = {kind.NAME!r}: remove that line")
+    return name
+
+
+def _check_conversion(kind: type, name: str, version: int) -> None:
+    method, title = vars(kind)[name], f"{kind.__name__}.{name}"
+    if name.startswith("from_0") or int(name.removeprefix("from_")) >= version:
+        raise TypeError(f"{title} names no version before {version}: rename it")
+    if not inspect.isfunction(method) or inspect.isgeneratorfunction(method):
+        raise TypeError(f"{title} is no plain method: write `def {name}(self):`, without `yield`")
+    try:
+        inspect.signature(method).bind(None)
+    except TypeError:
+        raise TypeError(f"{title} gets no arguments: write `def {name}(self):`") from None
+
+
+def converter(kind: Any, former: int) -> Any:
+    """Returns the highest version up to ``kind`` whose own body converts the rows of the version ``former``.
+    None: a class without ``version=`` converts them."""
+    return next((one for one in kind.__mro__ if is_declared(one) and f"from_{former}" in vars(one)), None)
