@@ -45,6 +45,7 @@ from quorate.ops.cli.exits import DONE, NOT_FOUND
 from quorate.ops.cli.output import Answer, Column, first, met, write_result, write_rows, write_stream
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.commands.data.typed import usage_errors
+from quorate.primitives.levels import LEVEL_OF_VERSIONS
 from quorate.primitives.wire.together import SEPARATOR, shown_name
 from quorate.router.client.catalog import Listing
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
@@ -102,6 +103,8 @@ async def ls(
 async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
     """Print a primitive's type, size, partitions, groups and settings.
 
+    For a state machine, it also prints the version that runs.
+
     Exit code 3: the name does not exist.
 
     Parameters
@@ -119,6 +122,8 @@ async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
         settings = description["settings"]
         if description["type"] == "semaphore":  # `resize` changes the number, too.
             settings["permits"] = (await handle.counts()).limit
+        if description["type"] == "machine" and client._has_level(LEVEL_OF_VERSIONS):
+            settings["version"] = await handle.version()
     record = {
         "name": description["name"],
         "type": description["type"],

@@ -48,23 +48,19 @@ def declare(kind: Any, version: object, base: type) -> None:
 
 
 def _inherited_name(kind: Any, version: int, base: type) -> str:
-    title = kind.__name__
-    bases: list[Any] = [one for one in kind.__mro__[1:] if issubclass(one, base) and one is not base]
+    title, given = kind.__name__, vars(kind).get("NAME")
+    bases: list[Any] = [one for one in kind.__bases__ if issubclass(one, base) and one is not base]
     # A mixin may derive from StateMachine, too, and then counts as a version 1.
-    bases = [one for one in bases if is_declared(one)] or bases
-    previous = max(bases, key=lambda one: one.VERSION, default=None)
-    if previous is None:
-        raise TypeError(f"{title} has version={version}: derive it from the class of version {version - 1}")
-    previous = bases[0] if is_declared(previous) else previous
-    if version != previous.VERSION + 1:
+    names: list[str] = [one.NAME or one.__name__ for one in bases if version == one.VERSION + 1]
+    if not names:
+        others = "".join(f", not from {one.__name__}, which is version {one.VERSION}" for one in bases[:1])
         raise TypeError(
-            f"{title} has version={version}, but derives from {previous.__name__}, which is version "
-            f"{previous.VERSION}: derive each version from the one before it"
+            f"{title} has version={version}: derive it from the class of version {version - 1}{others}"
         )
-    name: str = previous.NAME or previous.__name__
-    if vars(kind).get("NAME", name) != name:
-        raise TypeError(f"{title} is a version of {name}, but has NAME = {kind.NAME!r}: remove that line")
-    return name
+    chosen = [name for name in names if given in (None, name)]
+    if len(chosen) != 1:
+        raise TypeError(f"{title} is a version of {' or '.join(names)}: set NAME to that name")
+    return chosen[0]
 
 
 def _check_conversion(kind: type, name: str, version: int) -> None:

@@ -8,12 +8,18 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from quorate.ops.cli.arguments import ValueArgument
-from quorate.ops.cli.output import Answer, answer_with
+import trio
+
+from quorate.ops.cli.arguments import Flag, PrimitiveName, ValueArgument
+from quorate.ops.cli.common import NAMING, Naming, connected, reach, reading
+from quorate.ops.cli.exits import DONE, FAILED, NOT_FOUND, UNKNOWN, Failure, UsageError, notice, one_line
+from quorate.ops.cli.output import Answer, Column, Row, answer_with, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.typed import Commands, Option
+from quorate.ops.commands.data.typed import Commands, Option, usage_errors
+from quorate.primitives.errors import ConfigMismatch, QuorateError, UpgradeNeeded
 from quorate.primitives.types.machine.handle import Machine
+from quorate.primitives.wire.together import SEPARATOR, shown_name
 
 _KIND: Final = Option(
     "kind", str | None, None, "The machine's class, if this command creates it, or CLASS:VERSION."
@@ -55,6 +61,62 @@ async def ask(machine: Machine, query: str, /, *arguments: MethodArgument) -> An
     if not await machine.exists():
         return None
     return answer_with(name=machine.name, value=await machine.ask(query, *arguments))
+
+
+@app.command
+async def upgrade(
+    name: PrimitiveName | None = None, /, *, kind: str, all: Flag = False, common: Naming = NAMING
+) -> int:
+    """Convert state machines to a newer version of their class, and print the versions that they run.
+
+    If a conversion fails, that state machine stays as it is, the others are upgraded, and the exit code is 1.
+    The timeout applies to each state machine. Exit code 3: there is no such state machine.
+
+    Parameters
+    ----------
+    name
+        The machine's name.
+    kind
+        The new version, as CLASS:VERSION.
+    all
+        Upgrade all state machines of that class in the namespace.
+    """
+    if all == (name is not None):
+        raise UsageError("give either a state machine's NAME or --all")
+    title, _, version = kind.partition(":")
+    if not title or not version.isdecimal():
+        raise UsageError(f"--kind is CLASS:VERSION, such as Seats:2, not {kind!r}")
+    names = await _all_names(common) if name is None else [common.full_name(name)]
+    rows: list[Row] = []
+    code = DONE
+    async with connected(common, tells=False) as client:
+        await reach(client, common)
+        for one in names:
+            try:
+                with usage_errors(), trio.fail_after(common.limit_s):
+                    machine = client.machine(one, kind=kind)
+                    if await machine.exists():
+                        rows.append({"name": one, "version": await machine.upgrade()})
+            except trio.TooSlowError:
+                text = f"{shown_name(one)} gave no answer within {common.limit_s:g} s: repeat the command"
+                raise Failure(text, UNKNOWN) from None
+            except QuorateError as error:
+                if not all or isinstance(error, UpgradeNeeded):
+                    raise
+                if not isinstance(error, ConfigMismatch):  # That one has another class.
+                    notice(f"{shown_name(one)}: {one_line(error)}")
+                    code = FAILED
+    if not rows and code == DONE:
+        wanted = f"of the class {title}" if name is None else repr(name)
+        raise Failure(f"there is no state machine {wanted} in this namespace", NOT_FOUND)
+    shown = Column("name", lambda one: shown_name(one) if SEPARATOR in one else one)
+    write_rows(common.write, (shown, "version"), rows)
+    return code
+
+
+async def _all_names(common: Naming) -> list[str]:
+    async with reading(common) as client:
+        return [one.name async for one in client.primitives(type=Machine.NAME, together=common.together)]
 
 
 declare_watch(commands, keyed=True, listed=False)
