@@ -35,6 +35,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/machine_loading.py": "a node runs it once",
     "quorate/primitives/types/machine/machine_rewriting.py": "its class derives from an interpreted one",
     "quorate/primitives/types/machine/machine_sets.py": "its classes derive from set and frozenset",
+    "quorate/primitives/types/machine/machine_sums.py": "its class imitates a built-in function",
     "quorate/primitives/types/machine/machine_base.py": "users derive from its classes",
     "quorate/primitives/types/machine/machine_tables.py": "users pass it values of any type",
     "quorate/primitives/types/machine/machine_versions.py": "it inspects users' classes",

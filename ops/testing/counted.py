@@ -2,7 +2,7 @@
 
 A node runs a copy of the machine's module that counts; see ``machine_loading.py``. A test has the class
 itself, often in its own module. So the functions of the machine get the counting code for the time of each
-call.
+call, and their module gets the ``sum`` of ``machine_sums.py``.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import CodeType, FunctionType
-from typing import Final
+from typing import Any, Final
 
 from quorate.primitives.types.machine import machine_steps
 from quorate.primitives.types.machine.machine_base import StateMachine
@@ -27,11 +27,14 @@ class Counted:
 
     def __init__(self) -> None:
         self._codes: Final[dict[FunctionType, CodeType]] = {}
+        self._globals: Final[dict[int, dict[str, Any]]] = {}
+        """The variables of their modules, by identity."""
 
     def add(self, kind: type[StateMachine]) -> None:
         """Adds the methods of a machine, and what they use of its module, if their source can be found."""
         files: dict[str, dict[tuple[str, int], CodeType]] = {}
         for function in _functions(kind):
+            self._globals[id(function.__globals__)] = function.__globals__
             present = function.__code__
             path = present.co_filename
             if _STEPS in present.co_names or not Path(path).is_file():
@@ -47,11 +50,16 @@ class Counted:
     def counting(self) -> Iterator[None]:
         """Makes the functions count in this block. Outside of it, tests may call them as they are."""
         original = {function: function.__code__ for function in self._codes}
+        without_sum = [names for names in self._globals.values() if "sum" not in names]
         try:
+            for names in without_sum:
+                names["sum"] = machine_steps.portable_sum
             for function, code in self._codes.items():
                 function.__code__ = code
             yield
         finally:
+            for names in without_sum:
+                names.pop("sum", None)
             for function, code in original.items():
                 function.__code__ = code
 

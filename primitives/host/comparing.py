@@ -104,6 +104,7 @@ class Comparing:
         "failures",
         "news",
         "stopped",
+        "warnings",
     )
 
     def __init__(
@@ -128,18 +129,25 @@ class Comparing:
         self.failures: Final[list[str]] = []
         """The errors of methods that have no caller to report to, such as timers. They stay here until the
         node logs them."""
+        self.warnings: Final[list[str]] = []
+        """The same for commands, whose callers learn the error but not its line."""
 
     @property
     def has_news(self) -> bool:
         """Whether a record for comparing replicas waits to be proposed, or a stopped or failed state machine
         waits to be reported."""
-        return bool(self.due or self.news or self.failures)
+        return bool(self.due or self.news or self.failures or self.warnings)
 
     def report(self, instance: Instance, reason: str) -> None:
         """Queues a state machine's error for the node's log, for example a timer's error, which no client
         sees."""
         if len(self.failures) < FAILURES_MAX:
             self.failures.append(f"the machine {self.name(instance)}: {reason}")
+
+    def warn(self, instance: Instance, reason: str) -> None:
+        """Like :meth:`report`, for an error that needs no operator."""
+        if len(self.warnings) < FAILURES_MAX:
+            self.warnings.append(f"the machine {self.name(instance)}: {reason}")
 
     @property
     def alarms(self) -> list[Stopped]:

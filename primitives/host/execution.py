@@ -92,7 +92,7 @@ class Execution:
             code, answer = self.execute(
                 instance, session, sequence, self._guard.apply, instance, op, args, body
             )
-            # The text of a refusal may name a line of the module, which differs while nodes are upgraded.
+            # The text of a refusal may quote an error of Python, which differs between its versions.
             self._comparing.add(instance, answer[ANSWER_HEADER.size :] if code == Code.OK else b"refused")
             return code, answer
         context = self.context

@@ -19,9 +19,12 @@ from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.comparing import HALTED_TEXT, Comparing
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.instances import Instance
-from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
+from quorate.primitives.levels import LEVEL_OF_ANY_PYTHON, LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
 from quorate.primitives.replicated.machine import Result
+
+LOG_AGAIN_MS: Final = 10_000
+"""Commands that fail in the same line are logged once in this time, so that clients cannot flood the log."""
 
 
 class CallFailed(Exception):
@@ -34,12 +37,13 @@ class Guard:
     CPU time does not harm the node. The caller must set a savepoint before each call, and undo a failed
     call."""
 
-    __slots__ = ("_comparing", "_context", "_group")
+    __slots__ = ("_comparing", "_context", "_group", "_logged_ms")
 
     def __init__(self, group: int, context: HostContext, comparing: Comparing) -> None:
         self._group: Final = group
         self._context: Final = context
         self._comparing: Final = comparing
+        self._logged_ms: Final[dict[str, int]] = {}
 
     def apply(
         self, context: HostContext, instance: Instance, op: int, args: list[Any], body: bytes
@@ -48,7 +52,17 @@ class Guard:
         stopped, for example because its replicas diverged."""
         if self._comparing.is_stopped(instance):
             return Code.MACHINE_FAILED, self._comparing.objection(instance)
-        return self._answer(instance, partial(instance.machine.apply, context, op, args, body), None)
+        context.failure = ""
+        result = self._answer(instance, partial(instance.machine.apply, context, op, args, body), None)
+        if context.failure:
+            self._log(instance, context.failure)
+        return result
+
+    def _log(self, instance: Instance, failure: str) -> None:
+        now_ms = self._context.group_time_ms
+        if failure not in self._logged_ms or now_ms - self._logged_ms[failure] >= LOG_AGAIN_MS:
+            self._logged_ms[failure] = now_ms
+            self._comparing.warn(instance, f"a command failed: {failure}")
 
     def query(self, instance: Instance, op: int, args: list[Any], body: bytes) -> Result:
         """Answers a query."""
@@ -64,7 +78,11 @@ class Guard:
         try:
             code, text = self._run(instance, function, query)
         except CallFailed as failed:
-            return Code.MACHINE_FAILED, str(failed).encode(errors="replace")
+            reason, cause = str(failed), failed.__cause__
+            if cause is not None and query is None and self._context.level >= LEVEL_OF_ANY_PYTHON:
+                self._context.log_failure(reason)  # The answer is stored, so it names no line.
+                reason = f"{type(cause).__name__} in {instance.config.decode(errors='replace')}"
+            return Code.MACHINE_FAILED, reason.encode(errors="replace")
         return code, text
 
     def _run(self, instance: Instance, function: Any, query: int | None) -> Any:
@@ -83,7 +101,7 @@ class Guard:
         may_be_foreign = watchdog is None or watchdog.shares_signals
         if may_be_foreign and type(self._attempt(instance, function, query)[1]) is not type(error):
             raise error
-        raise CallFailed(f"{type(error).__name__} in {instance.machine.place(context, error)}")
+        raise CallFailed(f"{type(error).__name__} in {instance.machine.place(context, error)}") from error
 
     def _attempt(
         self, instance: Instance, function: Any, query: int | None

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
+import sys
 from inspect import CO_VARARGS
 from traceback import extract_tb
 from types import FunctionType
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, CommandRefused, TooLarge
-from quorate.primitives.levels import LEVEL_OF_PLAIN_PYTHON
-from quorate.primitives.replicated.machine import Result, RowsExceeded
+from quorate.primitives.levels import LEVEL, LEVEL_OF_ANY_PYTHON, LEVEL_OF_PLAIN_PYTHON
+from quorate.primitives.replicated.machine import Context, Result, RowsExceeded
 from quorate.primitives.types.machine.machine_base import StateMachine, finish, has_level
 from quorate.primitives.types.machine.machine_frozen.conversions import unwrapped
 from quorate.primitives.types.machine.machine_sizes import is_memory_short
@@ -27,6 +29,10 @@ _EXPLAINING: Final = frozenset(
     }
 )
 """Modules whose errors tell the caller of a machine what is wrong. Their texts are replicated answers."""
+_QUOTING: Final = re.compile(
+    r"(the value cannot be stored|the key is not Unicode text|not the CBOR expected): .*"
+)
+"""The codec's errors that go on with a text of Python or cbor2."""
 
 
 class HookFailed(Exception):
@@ -40,7 +46,7 @@ def run(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
     objection = _objection(unwrapped(getattr(type(machine), method)), len(arguments))
     if objection:
         return Code.REFUSED, f"{name}.{method} {objection}".encode(errors="replace")
-    begin()
+    begin(LEVEL if machine._reads else machine._view.level)
     try:
         result = getattr(machine, method)(*arguments)
         finish(machine)
@@ -48,7 +54,7 @@ def run(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
             is_plain = has_level(machine, LEVEL_OF_PLAIN_PYTHON)
             return Code.OK, sent_value(result) if is_plain else encode_value(result)
         except (TypeError, TooLarge) as unfit:  # Its text names types and keys, which are equal everywhere.
-            text = f"{name}.{method} cannot return this: {unfit}"
+            text = f"{name}.{method} cannot return this: {_complaint(machine, unfit)}"
             return Code.MACHINE_FAILED, text.encode(errors="replace")
     except Exception as error:
         let_node_stop(error)
@@ -73,10 +79,35 @@ def refusal(machine: StateMachine, method: str, error: Exception) -> Result:
     if isinstance(error, RowsExceeded):
         text = f"{name}.{method} was stopped, and changed nothing: {error} in one call"
         return Code.MACHINE_FAILED, f"{text}; do the work in parts, with self.after".encode()
-    text = (
-        f"{type(error).__name__} in {name}.{method}{_line(machine, method, error)}{_reason(machine, error)}"
-    )
-    return Code.MACHINE_FAILED, text.encode(errors="replace")
+    text, view = f"{type(error).__name__} in {name}.{method}{_line(machine, method, error)}", machine._view
+    if _is_portable(machine) and isinstance(view, Context):
+        view.log_failure(text)
+        text = f"{_name(error)} in {name}.{method}"
+    return Code.MACHINE_FAILED, f"{text}{_reason(machine, error)}".encode(errors="replace")
+
+
+def _is_portable(machine: StateMachine) -> bool:
+    """Whether a call's answer must not depend on the Python version or on line numbers. Replicas store the
+    answer of a command, in case the client repeats it."""
+    return not machine._reads and has_level(machine, LEVEL_OF_ANY_PYTHON)
+
+
+def _name(error: BaseException) -> str:
+    """The name of an error's class, to be stored. The standard library renames its classes, as it did
+    ``re.error``, so their built-in base classes stand for them."""
+    for kind in type(error).__mro__:
+        package = kind.__module__.partition(".")[0]
+        if package == "builtins" or package not in sys.stdlib_module_names:
+            break
+    return kind.__name__
+
+
+def _complaint(machine: StateMachine, error: Exception) -> str:
+    """The text of an error that Quorate raised."""
+    if not _is_portable(machine):
+        return str(error)
+    # It may have the repr() of a key, which escapes the characters that this Python does not know yet.
+    return _QUOTING.sub(r"\1", str(error)).encode("ascii", "backslashreplace").decode()
 
 
 def _reason(machine: StateMachine, error: Exception) -> str:
@@ -89,7 +120,7 @@ def _reason(machine: StateMachine, error: Exception) -> str:
     explains = isinstance(error, (TooLarge, TypeError, ValueError)) or (
         isinstance(error, AttributeError) and has_level(machine, LEVEL_OF_PLAIN_PYTHON)
     )
-    return f": {error}" if explains and module in _EXPLAINING else ""
+    return f": {_complaint(machine, error)}" if explains and module in _EXPLAINING else ""
 
 
 def _line(machine: StateMachine, method: str, error: Exception) -> str:

@@ -105,6 +105,10 @@ def _is_unpacking(node: ast.expr) -> bool:
 
 def counting(tree: ast.Module) -> ast.Module:
     """The source of a module, with a counter in each loop and function. Changes ``tree``."""
+    start = int(ast.get_docstring(tree) is not None)
+    start += sum(isinstance(one, ast.ImportFrom) and one.module == "__future__" for one in tree.body)
+    # It comes first, so that the module's own `sum` replaces it.
+    tree.body.insert(start, ast.Assign([ast.Name("sum", ast.Store())], _steps("portable_sum")))
     counted: ast.Module = ast.fix_missing_locations(_Counting(imports(tree)).visit(tree))
     return counted
 

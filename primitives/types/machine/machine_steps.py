@@ -2,7 +2,7 @@
 replica.
 
 ``machine_loading.py`` puts the functions of this file into the source of the machine's module, and those of
-``machine_sizes.py``, ``machine_numbers.py`` and ``machine_sets.py`` that it imports.
+``machine_sizes.py``, ``machine_numbers.py``, ``machine_sets.py`` and ``machine_sums.py`` that it imports.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final
 
+from quorate.primitives.levels import LEVEL_OF_ANY_PYTHON
 from quorate.primitives.replicated.interruption import RUNNING
 from quorate.primitives.types.machine.machine_numbers import check_power, guarded, searched
 from quorate.primitives.types.machine.machine_sets import each_settled, formatted, ordered, settled, shown
@@ -23,6 +24,7 @@ from quorate.primitives.types.machine.machine_sizes import (
     percent,
     spec,
 )
+from quorate.primitives.types.machine.machine_sums import adds_in_order, portable_sum
 
 __all__ = [
     "BrokeRule",
@@ -40,6 +42,7 @@ __all__ = [
     "operate",
     "ordered",
     "pairs",
+    "portable_sum",
     "power",
     "remainder",
     "searched",
@@ -73,8 +76,9 @@ _current: Final[ContextVar[_Steps | None]] = ContextVar("steps", default=None)
 """Nodes in threads of one process count separately. None: a program calls the module's functions itself."""
 
 
-def begin() -> None:
-    """Starts to count for another call."""
+def begin(level: int = 0) -> None:
+    """Starts to count for another call, which has the features of ``level``."""
+    adds_in_order.set(level >= LEVEL_OF_ANY_PYTHON)
     _current.set(_Steps())
 
 

@@ -62,6 +62,9 @@ class Comparisons:
         for failure in comparing.failures:
             self._outbox.alarm(failure)
         comparing.failures.clear()
+        for warning in comparing.warnings:
+            self._outbox.log_warning(warning)
+        comparing.warnings.clear()
 
     def _send(self, group: GroupId, record: bytes) -> None:
         self._next += 1

@@ -161,7 +161,7 @@ def test_a_skipped_version_need_not_be_a_base_class(upgrade):
 
 
 def test_a_failed_conversion_says_how_to_replace_it(upgrade):
-    with pytest.raises(quorate.QuorateError, match=r"KeyError in V2.upgraded, line .*`if former == 1:`"):
+    with pytest.raises(quorate.QuorateError, match=r"KeyError in V2.upgraded.*`if former == 1:`"):
         upgrade(["self.rows[0]", "self.note(3)"], [3])
 
 
