@@ -37,6 +37,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/machine_sets.py": "its classes derive from set and frozenset",
     "quorate/primitives/types/machine/machine_sums.py": "its class imitates a built-in function",
     "quorate/primitives/types/machine/machine_base.py": "users derive from its classes",
+    "quorate/primitives/types/machine/machine_failures.py": "its pages need lazy generator expressions",
     "quorate/primitives/types/machine/machine_tables.py": "users pass it values of any type",
     "quorate/primitives/types/machine/machine_versions.py": "it inspects users' classes",
     "quorate/primitives/types/machine/machine_values.py": "it inspects users' classes",

@@ -133,7 +133,7 @@ TYPES: Final = (
     PrimitiveType(
         "machine",
         "Machines: state machines of your own.",
-        ("StateMachine", "StateTable", "command", "query"),
+        ("FailedCall", "StateMachine", "StateTable", "command", "query"),
         features="There is a [guide](docs/use/state-machines.md).",
     ),
     PrimitiveType(

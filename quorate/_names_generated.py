@@ -95,6 +95,7 @@ from quorate.primitives.types.log.handle import EntriesMissed as EntriesMissed
 from quorate.primitives.types.log.handle import Log as Log
 from quorate.primitives.types.log.handle import LogEntry as LogEntry
 from quorate.primitives.types.log.handle import LogInfo as LogInfo
+from quorate.primitives.types.machine.handle import FailedCall as FailedCall
 from quorate.primitives.types.machine.handle import Machine as Machine
 from quorate.primitives.types.machine.handle import StateMachine as StateMachine
 from quorate.primitives.types.machine.handle import StateTable as StateTable

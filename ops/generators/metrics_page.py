@@ -33,7 +33,7 @@ SECTIONS: Final = {
     "grpc_connections": "gRPC API",
     "audit_lines_total": "Audit log and certificates",
     "slots": "Slots",
-    "stopped_machines": "Replica comparisons",
+    "stopped_machines": "State machines and replica comparisons",
     "namespaces_over_quota": "Quotas and backups",
 }
 """The title of each section, by its first metric."""

@@ -18,12 +18,15 @@ from quorate.primitives.host.history import read_event
 from quorate.primitives.host.layout import TARGET
 from quorate.primitives.public import publish
 from quorate.primitives.registry import machines
+from quorate.primitives.types.machine.handle import FailedCall, check_id, read_failed
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.machine_base import StateMachine
 from quorate.primitives.types.machine.machine_loading import machine_name, register
 from quorate.primitives.types.machine.machine_steps import caught
 from quorate.primitives.wire.codec import Key, Value, as_builtins, encode_value, read_key, read_value
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.records import (
     Answer,
     Command,
@@ -203,23 +206,46 @@ class TestedMachine:
 
     def upgrade(self) -> int:
         """Converts the rows for :attr:`kind` without a command. Returns the version that runs now."""
-        args: list[Any] = [machine_name(self.kind), self.kind.VERSION]
-        answer = self._caller._send(
-            "upgrade", self._primitive, type=MachineMachine.TYPE, op=Op.UPGRADE, args=args, body=b""
-        )
-        return int(read_value(answer.result))
+        return int(self._command("upgrade", Op.UPGRADE))
+
+    def failed(self) -> list[FailedCall]:
+        """Returns the timers and hooks that have failed, the oldest first."""
+        rows: list[tuple[bytes, bytes]] = []
+        more = True
+        while more:
+            args = [rows[-1][0] if rows else b"", PAGE_ROWS_MAX, True]
+            page, more = decode_page(self._query("failed", QueryOp.FAILED, args, b""))
+            rows += page
+        return [read_failed(*row) for row in rows]
+
+    def retry(self, id: int) -> bool:
+        """Runs a failed timer or hook again, with :attr:`kind`. Returns False if no failed call has this id.
+        If it fails again, it is kept, and this raises like :meth:`call`."""
+        return bool(self._command("retry", Op.RETRY, check_id(id)))
+
+    def drop(self, id: int) -> bool:
+        """Removes a failed timer or hook. Returns False if no failed call has this id."""
+        return bool(self._command("drop", Op.DROP, check_id(id)))
+
+    def _command(self, what: str, op: int, *more: int) -> Value:
+        args = [machine_name(self.kind), self.kind.VERSION, *more]
+        sent = self._caller._send(what, self._primitive, type=MachineMachine.TYPE, op=op, args=args, body=b"")
+        return read_value(sent.result)
 
     def ask(self, query: str, *arguments: Value) -> Any:
         """Returns the result of a query."""
         args: list[Any] = [machine_name(self.kind), self.kind.VERSION, query]
         body = encode_value(as_builtins(list(arguments)))
+        return read_value(self._query(query, QueryOp.ASK, args, body))
+
+    def _query(self, what: str, op: int, args: list[Any], body: bytes) -> bytes:
         record = Query(
             slot=_SLOT,
             epoch=_EPOCH,
             primitive=self._primitive,
             partition=0,
             type=MachineMachine.TYPE,
-            op=QueryOp.ASK,
+            op=op,
             read=Read.LINEARIZABLE,
             bound=0,
             args=args,
@@ -227,8 +253,8 @@ class TestedMachine:
         )
         with self._counted.counting(), _showing_causes():
             answers = [replica.applier.query(record, self._now_ms) for replica in self._replicas]
-            _compare(query, answers)
-            return read_value(_checked(decode_answer(answers[0])).result)
+            _compare(what, answers)
+            return _checked(decode_answer(answers[0])).result
 
     def client(self) -> Caller:
         """Another client, with a session of its own."""
@@ -237,7 +263,7 @@ class TestedMachine:
     def advance(self, seconds: float) -> None:
         """Moves the clocks forward in one jump, then runs the timers that are due. So a timer that sets
         itself again runs once for each jump. Raises ``QuorateError`` if a timer fails: its changes are
-        undone, and it is not repeated."""
+        undone, and :meth:`failed` lists it."""
         self._now_ms += math.ceil(seconds * 1000)
         while (due_ms := self._replicas[0].applier.next_deadline_ms) is not None and due_ms <= self._now_ms:
             self._apply("timer", encode_fire(Fire(_FIRES)))

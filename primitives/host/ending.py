@@ -12,7 +12,8 @@ from typing import Final
 from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER
 from quorate.primitives.host.deduplication import DeduplicationTable
-from quorate.primitives.host.execution import Execution
+from quorate.primitives.host.execution import FAILED, Execution
+from quorate.primitives.host.failing import Failing
 from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer, after
 from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS, Session, SessionTable
@@ -43,6 +44,7 @@ class Ending:
 
     __slots__ = (
         "_execution",
+        "_failing",
         "_instances",
         "_reservations",
         "_rows_max",
@@ -65,6 +67,7 @@ class Ending:
         slots: Slots,
         unsent: UnsentMarks,
         two_phase: Participant,
+        failing: Failing,
     ) -> None:
         self._two_phase: Final = two_phase
         self._reservations: Final = two_phase.reservations
@@ -77,6 +80,7 @@ class Ending:
         self._tables: Final = tables
         self._rows_max: Final = rows_max
         self._execution: Final = execution
+        self._failing: Final = failing
 
     def end(self, session: Session) -> None:
         """Ends a live session, and schedules its cleanup if it needs one."""
@@ -170,7 +174,10 @@ class Ending:
             done = True
             if instance is not None:
                 ended = instance.machine.session_ended
-                done = self._execution.run(instance, 0, 0, ended, number) is not False
+                result = self._execution.run(instance, 0, 0, ended, number)
+                if result is FAILED:
+                    self._failing.hook_failed(instance, number)
+                done = result is not False
                 left -= HOOK_ROWS if isolates and instance.is_compared else self._tables.used()
             left -= STEP_ROWS
             self._tables.begin()

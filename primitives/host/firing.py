@@ -12,10 +12,11 @@ from quorate.primitives.host.comparing import Comparing, is_inert
 from quorate.primitives.host.deleting import Deleting
 from quorate.primitives.host.draining import Draining
 from quorate.primitives.host.ending import Ending
-from quorate.primitives.host.execution import Execution
+from quorate.primitives.host.execution import FAILED, Execution
+from quorate.primitives.host.failing import Failing
 from quorate.primitives.host.history import Histories
 from quorate.primitives.host.idling import Idling
-from quorate.primitives.host.instances import Instances
+from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import HOST_ID, HOST_TARGET, TARGET, HostTimer
 from quorate.primitives.host.slots import DueTimer, Slots
 from quorate.primitives.host.tables import Tables
@@ -45,6 +46,7 @@ class Firing:
         "_draining",
         "_ending",
         "_execution",
+        "_failing",
         "_histories",
         "_idling",
         "_instances",
@@ -64,6 +66,7 @@ class Firing:
         histories: Histories,
         comparing: Comparing,
         two_phase: Participant,
+        failing: Failing,
         ending: Ending,
         deleting: Deleting,
         draining: Draining,
@@ -71,6 +74,7 @@ class Firing:
     ) -> None:
         self._context: Final = execution.context
         self._execution: Final = execution
+        self._failing: Final = failing
         self._instances: Final = instances
         self._tables: Final = tables
         self._slots: Final = slots
@@ -127,7 +131,7 @@ class Firing:
             elif instance is not None and not (
                 self._reserved and self._two_phase.park_if_reserved(instance, handle, payload)
             ):
-                self._execution.run(instance, 0, 0, instance.machine.timer, payload)
+                self._fire_machine(instance, handle, payload)
             written += self._tables.written()
         if is_fixed:
             context.revision = last_revision
@@ -138,6 +142,10 @@ class Firing:
         The step continues after the timer with the key ``after``; empty bytes start at the first timer."""
         self._tables.begin()
         self._slots.timers.arm(self._context.group_time_ms, HOST_TARGET, bytes((HostTimer.SWEEP,)) + after)
+
+    def _fire_machine(self, instance: Instance, handle: bytes, payload: bytes) -> None:
+        if self._execution.run(instance, 0, 0, instance.machine.timer, payload) is FAILED:
+            self._failing.timer_failed(instance, handle, payload)
 
     def _fire_host(self, payload: bytes, is_unnumbered: bool) -> None:
         kind = payload[0]
@@ -151,6 +159,8 @@ class Firing:
             self._comparing.timer(payload)
         elif kind in (HostTimer.DROP, HostTimer.DELETION):
             self._deleting.timer(payload, is_unnumbered)
+        elif kind == HostTimer.FAILING:
+            self._failing.timer(payload)
         elif kind == HostTimer.DRAIN:
             self._draining.timer(payload)
         elif kind == HostTimer.IDLE:

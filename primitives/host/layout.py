@@ -47,6 +47,7 @@ class HostTimer:
     SURVEY: Final = 10
     ATTEMPTS: Final = 11
     RESUME: Final = 12
+    FAILING: Final = 13
 
 
 class Mark:
@@ -162,7 +163,14 @@ def timer_slot(row: bytes) -> int:
     if not row.startswith(HOST_TARGET):
         return row[0] << 8 | row[1]
     kind = row[TARGET.size]
-    if kind in (HostTimer.TRIM, HostTimer.DROP, HostTimer.COMPARE, HostTimer.DRAIN, HostTimer.IDLE):
+    if kind in (
+        HostTimer.TRIM,
+        HostTimer.DROP,
+        HostTimer.COMPARE,
+        HostTimer.DRAIN,
+        HostTimer.IDLE,
+        HostTimer.FAILING,
+    ):
         at = TARGET.size + 2
     elif kind in (HostTimer.DELETION, HostTimer.ATTEMPTS):
         at = TARGET.size + 1

@@ -22,6 +22,7 @@ from quorate.primitives.types.kv.handle import KvHistory
 from quorate.primitives.types.kv.handle_lease import LeaseInfo, Numbered
 from quorate.primitives.types.kv.handle_steps import AnyStep, Check, KvEntry, TransactionResult
 from quorate.primitives.types.log.handle import LogEntry, LogInfo
+from quorate.primitives.types.machine.handle import FailedCall
 from quorate.primitives.types.map.handle import _ANY, Added, Entry
 from quorate.primitives.types.map.handle_cached import CachedMap
 from quorate.primitives.types.read_write_lock.handle import ReadWriteHolder
@@ -2943,6 +2944,22 @@ class Machine(Handle):
     def version(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
         """Returns the version that the machine runs; 0 before its first command. Needs feature level 15."""
         return self._call(timeout, "version", read=read)
+
+    def failed(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[FailedCall]:
+        """Iterates over the timers and hooks that have failed, the oldest first. Like :meth:`retry` and
+        :meth:`drop`, it needs feature level 15 and the right ``admin``.
+        """
+        return self._iterate(timeout, "failed", read=read)
+
+    def retry(self, id: int, *, timeout: float | None = None) -> bool:
+        """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
+        no failed call has this id. If it fails again, it is kept, and this raises its error.
+        """
+        return self._call(timeout, "retry", id)
+
+    def drop(self, id: int, *, timeout: float | None = None) -> bool:
+        """Removes a failed timer or hook without running it. Returns False if no failed call has this id."""
+        return self._call(timeout, "drop", id)
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,

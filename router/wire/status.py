@@ -81,6 +81,17 @@ Alarm = TypedDict("Alarm", {"group": int, "machine": NotRequired[str], "class": 
 - ``differs``: A sentence that says on which nodes it differs, or why else it is stopped, such as the
   line in which a call was interrupted.
 """
+FailedCalls = TypedDict(
+    "FailedCalls", {"group": int, "machine": NotRequired[str], "class": str, "kept": int, "lost": int}
+)
+"""One of your state machines that has [failed timers or hooks](docs/runbook.md#quoratemachinecallsfailed).
+
+- ``group``: The group's number.
+- ``machine``: The state machine's name. Support bundles omit it.
+- ``class``: Its class.
+- ``kept``: The calls that ``quorate machine failed`` lists.
+- ``lost``: Further failed calls, for which it had no room.
+"""
 
 
 class ReplicaState(TypedDict):
@@ -352,6 +363,8 @@ class NodeStatus(Counters):
     """The first 4,096 replicas on this node."""
     alarms: NotRequired[list[Alarm]]
     """Stopped state machines on this node."""
+    failed_calls: NotRequired[list[FailedCalls]]
+    """The first 256 state machines on this node that have failed timers or hooks."""
     differing: NotRequired[list[DifferingGroup]]
     """Groups whose replicas differ."""
     backup: NotRequired[Backup | None]

@@ -143,7 +143,10 @@ def operations() -> Iterator[tuple[int, int, bool, int]]:
     for type_, described in OPERATIONS.items():
         if type_ > Type.SYSTEM:
             for op, operation in described.commands.items():
-                needs_admin = operation.name == ("LOAD" if described.has_class else "ALARM")
+                needs_admin = operation.name in (
+                    ("LOAD", "RETRY", "DROP") if described.has_class else ("ALARM",)
+                )
                 yield type_, op, False, ADMIN if needs_admin else WRITE
             for op, operation in described.queries.items():
-                yield type_, op, True, ADMIN if described.has_class and operation.name == "ROWS" else READ
+                needs_admin = described.has_class and operation.name in ("ROWS", "FAILED")
+                yield type_, op, True, ADMIN if needs_admin else READ

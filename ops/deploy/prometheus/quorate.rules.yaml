@@ -159,6 +159,12 @@ groups:
         annotations:
           summary: "a state machine of your own is stopped on {{ $labels.instance }}"
           runbook: docs/runbook.md#quoratemachinestopped
+      - alert: QuorateMachineCallsFailed
+        expr: max by (class) (max_over_time(quorate_machine_failed_calls[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a state machine of the class {{ $labels.class }} has failed timers or hooks"
+          runbook: docs/runbook.md#quoratemachinecallsfailed
       - alert: QuorateReplicasDiffer
         expr: max by (group, node) (max_over_time(quorate_replicas_differ[5m])) > 0
         labels: {severity: critical}

@@ -296,6 +296,19 @@ tests:
               runbook: docs/runbook.md#quoratemachinestopped
   - interval: 1m
     input_series:
+      - {series: 'quorate_machine_failed_calls{instance="n1",job="quorate",class="Seats"}', values: '_ 1 1 _ _'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: QuorateMachineCallsFailed, exp_alerts: []}
+      - eval_time: 3m
+        alertname: QuorateMachineCallsFailed
+        exp_alerts:
+          - exp_labels: {class: Seats, severity: warning}
+            exp_annotations:
+              summary: "a state machine of the class Seats has failed timers or hooks"
+              runbook: docs/runbook.md#quoratemachinecallsfailed
+      - {eval_time: 6m, alertname: QuorateMachineCallsFailed, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'quorate_replicas_differ{instance="n1",job="quorate",group="3",node="n2"}', values: '_ _ 1 1 _ _'}
     alert_rule_test:
       - {eval_time: 0m, alertname: QuorateReplicasDiffer, exp_alerts: []}

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
 from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
+from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -24,7 +27,36 @@ from quorate.primitives.wire.codec import (
     read_key,
     read_value,
 )
+from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64
+
+
+@dataclass(frozen=True, slots=True)
+class FailedCall:
+    """A timer or a call of ``session_ended`` that has failed, and changed nothing."""
+
+    id: int
+    """Its number in its state machine, for ``retry`` and ``drop``."""
+    method: str
+    arguments: list[Value]
+    unix_ms: int
+    """When it failed, in milliseconds since 1970. The nodes logged its error then."""
+
+
+def read_failed(key: bytes, row: bytes) -> FailedCall:
+    """Decodes a row of the answer to FAILED."""
+    method, *arguments = read_value(row[U64.size :])
+    return FailedCall(U64.unpack(key)[0], method, arguments, U64.unpack_from(row)[0])
+
+
+def check_id(id: object) -> int:
+    """Returns ``id`` if a failed call could have it."""
+    if type(id) is not int:
+        raise TypeError(f"id is the int in FailedCall.id, not {id!r}")
+    if not 0 <= id <= INT_MAX:
+        raise ValueError(f"id is from 0 to {INT_MAX}, not {id}")
+    return id
 
 
 def _encode(arguments: tuple[Value, ...]) -> bytes:
@@ -106,6 +138,22 @@ class Machine(WatchedHandle):
         answer = await self._port.query(self._ref, QueryOp.VERSION, [], read=read or self._read)
         return 0 if answer is None else int(read_value(answer.result))
 
+    def failed(self, *, read: ReadLevel | None = None) -> AsyncIterator[FailedCall]:
+        """Iterates over the timers and hooks that have failed, the oldest first. Like :meth:`retry` and
+        :meth:`drop`, it needs feature level 15 and the right ``admin``."""
+        return Walk(self._port, self._ref, QueryOp.FAILED, read_failed, values=True, read=read or self._read)
+
+    async def retry(self, id: int) -> bool:
+        """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
+        no failed call has this id. If it fails again, it is kept, and this raises its error."""
+        answer = await self._port.command(self._ref, Op.RETRY, [self._class, self._version, check_id(id)])
+        return bool(read_value(answer.result))
+
+    async def drop(self, id: int) -> bool:
+        """Removes a failed timer or hook without running it. Returns False if no failed call has this id."""
+        answer = await self._port.command(self._ref, Op.DROP, [self._class, 0, check_id(id)])
+        return bool(read_value(answer.result))
+
     def watch(
         self,
         key: Key | None = None,
@@ -126,4 +174,4 @@ class Machine(WatchedHandle):
         )
 
 
-publish(Machine)
+publish(FailedCall, Machine)

@@ -6488,6 +6488,46 @@ func (h Machine[K, V]) Version(ctx context.Context, options ...Option) (int64, e
 	return h.Step().Version(options...).run(ctx)
 }
 
+var methodMachine_Failed = method{path: "/quorate.v1.MachineService/Failed", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+
+// Failed iterates over the timers and hooks that have failed, the oldest first. Like Retry and Drop, it needs
+// feature level 15 and the right admin.
+//
+// Options: [WithRead].
+func (h Machine[K, V]) Failed(ctx context.Context, options ...Option) iter.Seq2[FailedCall[V], error] {
+	s := newStep(&h.handle, &methodMachine_Failed, options, getFailedCall[V])
+	return s.list(ctx)
+}
+
+var methodMachine_Retry = method{path: "/quorate.v1.MachineService/Retry"}
+
+// Retry is [Machine.Retry] as a step.
+func (h MachineSteps[K, V]) Retry(id int64) *Step[bool] {
+	s := newStep(&h.handle, &methodMachine_Retry, nil, getBool)
+	putInt(&s.writer, 2, id)
+	return s
+}
+
+// Retry runs a failed timer or hook again, after an upgrade to the version of WithKind. Returns false if no
+// failed call has this id. If it fails again, it is kept, and this raises its error.
+func (h Machine[K, V]) Retry(ctx context.Context, id int64) (bool, error) {
+	return h.Step().Retry(id).run(ctx)
+}
+
+var methodMachine_Drop = method{path: "/quorate.v1.MachineService/Drop"}
+
+// Drop is [Machine.Drop] as a step.
+func (h MachineSteps[K, V]) Drop(id int64) *Step[bool] {
+	s := newStep(&h.handle, &methodMachine_Drop, nil, getBool)
+	putInt(&s.writer, 2, id)
+	return s
+}
+
+// Drop removes a failed timer or hook without running it. Returns false if no failed call has this id.
+func (h Machine[K, V]) Drop(ctx context.Context, id int64) (bool, error) {
+	return h.Step().Drop(id).run(ctx)
+}
+
 var methodMachine_Watch = method{path: "/quorate.v1.MachineService/Watch", position: 2, options: []parameter{{"WithKey", 2, "key"}, {"WithPrefix", 3, "key"}, {"After", 4, "position"}, {"WithProgress", 5, "bool"}}}
 
 // Watch watches what the machine emits from now on. All events are of the kind "put". The options are those

@@ -1700,6 +1700,34 @@ func getLogEvent[V any](m field, it *LogEvent[V]) {
 	}
 }
 
+// FailedCall is a timer or a call of session_ended that has failed, and changed nothing.
+type FailedCall[V any] struct {
+	// Its number in its state machine, for Retry and Drop.
+	ID int64
+
+	Method string
+
+	Arguments []V
+
+	// When it failed, in milliseconds since 1970. The nodes logged its error then.
+	UnixMs int64
+}
+
+func getFailedCall[V any](m field, it *FailedCall[V]) {
+	for f := m.fields(); f.next(); {
+		switch f.number {
+		case 1:
+			getInt(f, &it.ID)
+		case 2:
+			getStr(f, &it.Method)
+		case 3:
+			getList(getValue[V])(f, &it.Arguments)
+		case 4:
+			getInt(f, &it.UnixMs)
+		}
+	}
+}
+
 // MachineEvent is a change that a watch reports.
 type MachineEvent[K comparable, V any] struct {
 	// "put", "removed", "expired", "cleared", "listed", "progress", or a kind of this type.

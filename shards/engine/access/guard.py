@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from quorate.primitives.replicated.transfer import ROWS_OP
-from quorate.primitives.types.machine.machine import MachineMachine, Op
+from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.wire.records import (
     ID_AT,
     ID_END,
@@ -25,13 +25,14 @@ from quorate.shards.replica.system.access import Grant, Right, right_for
 RIGHTS_KEPT_MAX: Final = 4096
 """The maximum size of a connection's cache of rights. It equals the size of a client's cache of names."""
 _MACHINE: Final[int] = MachineMachine.TYPE
-_LOAD: Final[int] = Op.LOAD
+_ADMIN_COMMANDS: Final = frozenset((Op.LOAD, Op.RETRY, Op.DROP))
+_ADMIN_QUERIES: Final = frozenset((ROWS_OP, QueryOp.FAILED))
 
 
 def right_needed(type_: int, op: int, is_query: bool) -> int:
-    """Returns the right that an operation needs: READ for a query, WRITE for a command. Reading or loading a
-    state machine's raw rows bypasses the machine's class, and needs ADMIN."""
-    if type_ == _MACHINE and op == (ROWS_OP if is_query else _LOAD):
+    """Returns the right that an operation needs: READ for a query, WRITE for a command. Access to a
+    state machine's raw rows or failed calls bypasses the machine's class, and needs ADMIN."""
+    if type_ == _MACHINE and op in (_ADMIN_QUERIES if is_query else _ADMIN_COMMANDS):
         return Right.ADMIN
     return Right.READ if is_query else Right.WRITE
 

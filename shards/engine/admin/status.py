@@ -13,7 +13,16 @@ from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Role
 from quorate.router.shardmap import NodeInfo
-from quorate.router.wire.status import Alarm, Counters, DifferingGroup, Node, NodeStatus, Replica, Transfer
+from quorate.router.wire.status import (
+    Alarm,
+    Counters,
+    DifferingGroup,
+    FailedCalls,
+    Node,
+    NodeStatus,
+    Replica,
+    Transfer,
+)
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import denial_of
 from quorate.shards.engine.balancing.planner import spare_after_s
@@ -104,6 +113,7 @@ class Status:
             **self._counters(),
             "groups": [self._describe_group(groups[group], slots[group]) for group in shown],
             "alarms": self._alarms(),
+            "failed_calls": self._failed_calls(),
             "differing": self._differing()[:ALARMS_SHOWN_MAX],
             "backup": None if cluster is None else cluster.settings.get(Setting.BACKUP),
             "groups_left_out": len(groups) - len(shown),
@@ -191,6 +201,17 @@ class Status:
                     for alarm in applier.comparing.alarms
                 ]
         return alarms[:ALARMS_SHOWN_MAX]
+
+    def _failed_calls(self) -> list[FailedCalls]:
+        found: list[FailedCalls] = []
+        for group, driver in sorted(self._groups.items()):
+            applier = driver.applying.opened
+            if applier is not None and len(found) < ALARMS_SHOWN_MAX:
+                found += [
+                    {"group": group, "machine": name, "class": kind, "kept": kept, "lost": lost}
+                    for name, kind, kept, lost in applier.failing.machines()
+                ]
+        return found[:ALARMS_SHOWN_MAX]
 
     def _without_user(self) -> tuple[Counter[str], Counter[str]]:
         """Counts the client connections that would be refused if access control were on. Returns the counts

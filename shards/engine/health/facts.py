@@ -7,7 +7,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple, TypedDict
 
 from quorate.router.wire.answers import ClusterMember, DiskSpace
-from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup, IncomingCopy
+from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup, FailedCalls, IncomingCopy
 from quorate.shards.engine.health.rates import NodeLoad
 
 LASTING_S: Final = 10.0
@@ -44,6 +44,7 @@ class NodeRow(NodeLoad):
     level: int | None
     """The highest feature level that its release supports."""
     alarms: list[Alarm]
+    failed_calls: list[FailedCalls]
     differing: list[DifferingGroup]
     copies: list[IncomingCopy]
     lacking_bytes: int

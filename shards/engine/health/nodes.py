@@ -12,6 +12,7 @@ from quorate.shards.replica.system.hosts import host_of_node
 
 DISK_FREE_MIN: Final = 0.1
 CONNECTIONS_MAX: Final = 0.9
+FAILING_NAMED_MAX: Final = 10
 _FULL: Final = "The node rejects new data until space is freed; reads still work, unless users change."
 _PAUSED: Final = "The node has paused until space is freed; even reads wait for it."
 _HUNG: Final = (
@@ -98,4 +99,21 @@ def about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
                     "groups",
                 )
             )
+    return findings + _about_failed_calls(nodes)
+
+
+def _about_failed_calls(nodes: Sequence[NodeRow]) -> list[Reason]:
+    """One finding for each state machine, although each of its replicas reports it."""
+    machines = {one["machine"]: one for node in nodes for one in node["failed_calls"]}
+    findings = []
+    for name in sorted(machines)[:FAILING_NAMED_MAX]:
+        kept, lost = machines[name]["kept"], machines[name]["lost"]
+        calls = "a failed timer or hook" if kept == 1 else f"{kept} failed timers or hooks"
+        more = f", and had no room for {lost} more" if lost else ""
+        text = f"The state machine {name!r} has {calls}{more}."
+        remedy = "See `quorate machine failed`, and docs/runbook.md#quoratemachinecallsfailed."
+        findings.append(Reason("warning", text, remedy, "nodes", names_data=True))
+    if len(machines) > FAILING_NAMED_MAX:
+        text = "More state machines have failed timers or hooks."
+        findings.append(Reason("warning", text, "See `failed_calls` in `quorate status -w json`.", "nodes"))
     return findings

@@ -9,6 +9,7 @@ made only when a client asks for the metrics, a family at a time, so that no pau
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import SimpleNamespace
 from typing import Final, Generic, NamedTuple, TypeVar, cast
@@ -56,6 +57,8 @@ class Groups:
         self.roles: Final[dict[str, int]] = dict.fromkeys(ROLES.values(), 0)
         self.lag: Final[dict[int, int]] = {}
         """By node: how many entries it lacks in the group where it lacks the most."""
+        self.failed_calls: Final[Counter[str]] = Counter()
+        """By the class of the state machine."""
         self.leaderless = self.log_entries = self.apply_lag = 0
         self.sessions = self.waiting = self.queued = self.state_bytes = self.stopped_machines = 0
         for driver in groups.values():
@@ -68,6 +71,8 @@ class Groups:
             if applier is not None:
                 self.state_bytes += applier.overlay_bytes + applier.cache_bytes
                 self.stopped_machines += len(applier.comparing.alarms)
+                for machine in applier.failing.machines():
+                    self.failed_calls[machine.kind] += machine.kept
             if replica.role != Role.LEADER:
                 continue
             self.sessions += 0 if applier is None else len(applier.sessions)
@@ -607,6 +612,13 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         "Users' own state machines that are stopped on this node.",
         lambda now: now.groups.stopped_machines,
         notes="Alert above 0.",
+    ),
+    Family(
+        "machine_failed_calls",
+        "Failed timers and hooks that users' own state machines keep on this node.",
+        lambda now: [((kind,), count) for kind, count in sorted(now.groups.failed_calls.items())],
+        ("class",),
+        notes="It has no sample while there are none. Alert on any. `quorate status` has the names.",
     ),
     Family(
         "replicas_differ",

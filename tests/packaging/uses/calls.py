@@ -374,3 +374,8 @@ async def groups(group: quorate.Group[User, Job, int]) -> None:
 
 async def machines(machine: quorate.Machine) -> None:
     print(await machine.call("reserve", "1A", "ann"), await machine.ask("taken"), machine.watch("1A"))
+    print(await machine.upgrade() + await machine.version())
+    async for failed in machine.failed():
+        assert_type(failed, quorate.FailedCall)
+        print(failed.method, failed.arguments, failed.unix_ms)
+        assert_type(await machine.retry(failed.id) or await machine.drop(failed.id), bool)

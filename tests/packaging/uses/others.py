@@ -69,6 +69,7 @@ def checking_a_machine() -> None:
     print(seats.call("reserve", "1A"), caller.call("reserve", "1B"), seats.ask("is_taken", "1A"))
     caller.end()
     seats.advance(600)
+    print(seats.upgrade(), [seats.retry(one.id) or seats.drop(one.id) for one in seats.failed()])
 
 
 async def checking_a_program(running: quorate.testing.Cluster, node: quorate.testing.Node) -> None:

@@ -6,6 +6,9 @@ These commands call [your own state machines](docs/use/state-machines.md). Each 
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
 from typing import Annotated, Final
 
 import trio
@@ -13,11 +16,12 @@ import trio
 from quorate.ops.cli.arguments import Flag, PrimitiveName, ValueArgument
 from quorate.ops.cli.common import NAMING, Naming, connected, reach, reading
 from quorate.ops.cli.exits import DONE, FAILED, NOT_FOUND, UNKNOWN, Failure, UsageError, notice, one_line
-from quorate.ops.cli.output import Answer, Column, Row, answer_with, write_rows
+from quorate.ops.cli.output import Answer, Column, Row, Rows, answer_with, write_rows
 from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, usage_errors
-from quorate.primitives.errors import ConfigMismatch, QuorateError, UpgradeNeeded
+from quorate.primitives.errors import CommandRefused, ConfigMismatch, QuorateError, UpgradeNeeded
 from quorate.primitives.types.machine.handle import Machine
 from quorate.primitives.wire.together import SEPARATOR, shown_name
 
@@ -29,6 +33,7 @@ commands: Final = Commands(Machine, opening=(_KIND,))
 app: Final = commands.app
 
 MethodArgument = Annotated[ValueArgument, Parameter(metavar="ARGUMENT")]
+CallId = Annotated[int, Parameter(metavar="ID")]
 
 
 @commands.create
@@ -117,6 +122,82 @@ async def upgrade(
 async def _all_names(common: Naming) -> list[str]:
     async with reading(common) as client:
         return [one.name async for one in client.primitives(type=Machine.NAME, together=common.together)]
+
+
+def _time(unix_ms: int) -> str:
+    return datetime.fromtimestamp(unix_ms // 1000, UTC).isoformat()
+
+
+@commands.query
+async def failed(machine: Machine, /) -> Rows | None:
+    """List its failed timers and hooks, the oldest first.
+
+    The nodes' logs have the errors. Exit code 3: the machine does not exist.
+    """
+    if not await machine.exists():
+        return None
+    columns = ("id", Column("unix_ms", _time, "time"), "method", Column("arguments", show))
+    return Rows(columns, [asdict(one) async for one in machine.failed()])
+
+
+@commands.change
+async def retry(machine: Machine, /, *ids: CallId, all: Flag = False) -> Answer | None:
+    """Run failed timers or hooks again, and print how many succeeded.
+
+    They run with the machine's present version, so upgrade it first. A call that fails again is kept, its
+    error is printed, and the exit code is 1. Exit code 3: there is no such machine or call.
+
+    Parameters
+    ----------
+    name
+        The machine's name.
+    ids
+        The calls' numbers, as `quorate machine failed` lists them.
+    all
+        Retry all its failed calls, the oldest first.
+    """
+    return await _handle_failed(machine, machine.retry, "retried", ids, all=all)
+
+
+@commands.change
+async def drop(machine: Machine, /, *ids: CallId, all: Flag = False) -> Answer | None:
+    """Remove failed timers or hooks without running them, and print how many.
+
+    Exit code 3: there is no such machine or call.
+
+    Parameters
+    ----------
+    name
+        The machine's name.
+    ids
+        The calls' numbers, as `quorate machine failed` lists them.
+    all
+        Remove all its failed calls.
+    """
+    return await _handle_failed(machine, machine.drop, "dropped", ids, all=all)
+
+
+async def _handle_failed(
+    machine: Machine, action: Callable[[int], Awaitable[bool]], field: str, ids: Sequence[int], *, all: bool
+) -> Answer | None:
+    if all == bool(ids):
+        raise UsageError("give either IDs from `quorate machine failed`, or --all")
+    if not await machine.exists():
+        return None
+    done, code = 0, DONE
+    for id in ids or [one.id async for one in machine.failed()]:
+        try:
+            if await action(id):
+                done += 1
+            elif not all:  # With --all, an earlier retry may have cancelled it.
+                notice(f"there is no failed call {id}")
+                code = code or NOT_FOUND
+        except QuorateError as error:
+            if type(error) not in (QuorateError, CommandRefused):  # Others do not come from the method.
+                raise
+            notice(f"call {id} is kept: {one_line(error)}")
+            code = FAILED
+    return Answer({"name": machine.name, field: done}, str(done), code)
 
 
 declare_watch(commands, keyed=True, listed=False)

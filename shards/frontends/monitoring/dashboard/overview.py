@@ -241,6 +241,7 @@ def _node(
         "release": release_in(told),
         "level": level or None,
         "alarms": [] if status is None else status.get("alarms", []),
+        "failed_calls": [] if status is None else status.get("failed_calls", []),
         "differing": [] if status is None else status.get("differing", []),
         "copies": [] if status is None else status.get("copies", []),
         "lacking_bytes": 0 if status is None else status.get("lacking_bytes", 0),

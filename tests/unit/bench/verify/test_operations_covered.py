@@ -36,6 +36,10 @@ EXEMPT: Final = {
     "etcd READ_LARGE": "only the port for etcd sends it, like READ",
     "etcd HOLD": "it changes no result; it only keeps a slow read from failing, which any call may do",
     **{
+        f"machine {operation}": "histories record neither a state machine's version nor its timers"
+        for operation in ("UPGRADE", "VERSION", "FAILED", "RETRY", "DROP")
+    },
+    **{
         f"{name} CONFIGURE": "histories do not record the settings of a primitive"
         for name in ("barrier", "latch", "queue", "semaphore", "work_queue")
     },

@@ -85,12 +85,12 @@ COMMANDS: Final = {
     "barrier": "WAIT ABORT RESET ENTER LEAVE QUIT CONFIGURE",
     "id_generator": "TAKE ADVANCE",
     "log": "APPEND TRIM RETAIN SAVE FORGET ADVANCE",
-    "machine": "CALL LOAD",
+    "machine": "CALL LOAD UPGRADE RETRY DROP",
     "tree": "CREATE SET REMOVE CLEAR ADVANCE",
     "kv": "TRANSACT COMPACT KEEP GRANT RENEW REVOKE",
     "etcd": "TRANSACT COMPACT GRANT REVOKE RENEW HOLD TRANSACT_LARGE ALARM",
 }
-"""They need the right to write, but ALARM and a machine's LOAD need that to administer."""
+"""They need the right to write, but ALARM and a machine's LOAD, RETRY and DROP need that to administer."""
 QUERIES: Final = {
     "map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS",
     "counter": "GET",
@@ -112,14 +112,14 @@ QUERIES: Final = {
     "barrier": "STATE",
     "id_generator": "LAST",
     "log": "INFO PAGE READ POSITION CONSUMERS",
-    "machine": "ASK ROWS",
+    "machine": "ASK VERSION FAILED ROWS",
     "tree": "GET SIZE PAGE CHILDREN RANGE ROWS",
     "kv": "GET SIZE PAGE LEASE LEASES LEASE_KEYS OLDEST RANGE",
     "etcd": (
         "RANGE COUNT LEASE LEASE_KEYS LEASES STATE ALARMS AT READ RANGE_KEPT COUNT_KEPT AT_KEPT READ_LARGE"
     ),
 }
-"""They need the right to read, but a machine's ROWS needs that to administer."""
+"""They need the right to read, but a machine's ROWS and FAILED need that to administer."""
 OF_NAMES: Final = {
     "CREATE": WRITE,
     "DELETE": ADMIN,

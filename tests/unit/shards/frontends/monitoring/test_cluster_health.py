@@ -260,6 +260,7 @@ NODE: dict[str, Any] = {
     "state": "active",
     "problems": [],
     "alarms": [],
+    "failed_calls": [],
     "disk": None,
     "connections": 1,
     "connections_max": 100,

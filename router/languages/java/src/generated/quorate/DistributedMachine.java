@@ -70,6 +70,37 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
+     * Iterates over the timers and hooks that have failed, the oldest first. Like <code>retry</code> and
+     * <code>drop</code>, it needs feature level 15 and the right <code>admin</code>.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<FailedCall<V>> failed(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.MachineService/Failed", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, Wire.ofFailedCall(v)));
+    }
+
+    /**
+     * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
+     * false if no failed call has this id. If it fails again, it is kept, and this raises its error.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean retry(long id, Option... options) {
+        return step().retry(id, options).call();
+    }
+
+    /**
+     * Removes a failed timer or hook without running it. Returns false if no failed call has this id.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean drop(long id, Option... options) {
+        return step().drop(id, options).call();
+    }
+
+    /**
      * Watches what the machine emits from now on. All events are of the kind <code>put</code>. The
      * options are those of <code>watch</code>.
      *
@@ -171,6 +202,25 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
+         * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
+         * false if no failed call has this id. If it fails again, it is kept, and this raises its error.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> retry(long id, Option... options) {
+            return step().retry(id, options).start();
+        }
+
+        /**
+         * Removes a failed timer or hook without running it. Returns false if no failed call has this id.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> drop(long id, Option... options) {
+            return step().drop(id, options).start();
+        }
+
+        /**
          * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
@@ -267,6 +317,30 @@ public final class DistributedMachine<K, V> {
                 .option(2, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
+         * false if no failed call has this id. If it fails again, it is kept, and this raises its error.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> retry(long id, Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Retry", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, id, "id")
+                .turn(Order.Turn.WRITE)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Removes a failed timer or hook without running it. Returns false if no failed call has this id.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> drop(long id, Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Drop", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, id, "id")
+                .step(in -> in.one(1, Codec.BOOL));
         }
 
         /**

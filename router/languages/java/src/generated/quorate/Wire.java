@@ -699,6 +699,20 @@ final class Wire {
                 in.optional(6, v)));
     }
 
+    static <V> Codec<FailedCall<V>> ofFailedCall(Codec<V> v) {
+        return Codec.message(
+            (out, it) -> out
+                .put(1, Codec.INT, it.id())
+                .put(2, Codec.STR, it.method())
+                .putAll(3, v, it.arguments())
+                .put(4, Codec.INT, it.unixMs()),
+            in -> new FailedCall<V>(
+                in.one(1, Codec.INT),
+                in.one(2, Codec.STR),
+                in.list(3, v),
+                in.one(4, Codec.INT)));
+    }
+
     static <K, V> Codec<MachineEvent<K, V>> ofMachineEvent(Codec<K> k, Codec<V> v) {
         return Codec.message(
             (out, it) -> out
