@@ -7,7 +7,7 @@ import quorate
 PATIENCE_S = 10
 
 
-class AuctionHouse(quorate.StateMachine):
+class AuctionHouse(quorate.StateMachine, version=1):
     """Lots, each with its highest bid. A lot is sold when nobody has bid more for ten seconds."""
 
     bids = quorate.StateTable()

@@ -11,7 +11,7 @@ from quorate.router.client.openers import Openers
 
 
 class Tally(StateMachine):
-    """Adds up what clients report."""
+    """Adds up what clients report. It lacks ``version=``, since former releases run it, too."""
 
     numbers = StateTable()
 
