@@ -33,6 +33,8 @@ LEVELS: Final = {
 """Their commits, each with the highest level that it knows."""
 RELEASES: Final = tuple(LEVELS)
 """The first one's clients and nodes state no range of versions."""
+VERSIONS: Final = {"1.0": "16af584d", "1.1": "09598317"}
+"""The releases that have a version number."""
 BELOW_LEVEL: Final = tuple(release for release, level in LEVELS.items() if level < LEVEL)
 """The releases that do not know today's feature level."""
 ON_DATABASE: Final = "e0cc8e42"

@@ -68,10 +68,12 @@ def unix_ms() -> int:
 
 
 @contextmanager
-def serving(data: Path, code: Path = CODE) -> Iterator[str]:
-    """Runs a node, yields its URL, and kills it."""
+def serving(
+    data: Path, code: Path = CODE, module: str = MODULE, ending: signal.Signals = signal.SIGKILL
+) -> Iterator[str]:
+    """Runs a node, yields its URL, and ends it."""
     address = f"127.0.0.1:{free_node_port(1)}"
-    data.with_name("tills.py").write_text(MODULE)
+    data.with_name("tills.py").write_text(module)
     options = [
         "--name",
         "n1",
@@ -89,7 +91,7 @@ def serving(data: Path, code: Path = CODE) -> Iterator[str]:
         node.wait_until_ready()
         yield f"quorate://{address}"
     finally:
-        node.end(signal.SIGKILL)
+        node.end(ending)
 
 
 def fill(data: Path) -> None:

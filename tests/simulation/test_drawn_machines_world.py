@@ -35,14 +35,21 @@ class Simulated:
         self.clients, self.watched = {}, {}
 
     async def call(self, name, client, version, method, *arguments):
+        return await (await self._open(name, client, version)).call(method, *arguments)
+
+    async def upgrade(self, name, client, version):
+        return await (await self._open(name, client, version)).upgrade()
+
+    async def _open(self, name, client, version):
         if client not in self.clients:
             (self.clients[client],) = await self.world.clients(1)
-        return (
-            await self.clients[client].machine(name, kind=f"{self.kind}:{version}").call(method, *arguments)
-        )
+        return self.clients[client].machine(name, kind=f"{self.kind}:{version}")
 
     async def ask(self, name, method, *arguments):
         return await self.observer.machine(name).ask(method, *arguments)
+
+    async def ask_as(self, name, version, method, *arguments):
+        return await self.observer.machine(name, kind=f"{self.kind}:{version}").ask(method, *arguments)
 
     async def end(self, client):
         if client in self.clients:
@@ -118,9 +125,10 @@ async def story(module, world):
 
 
 @pytest.mark.long("seeds")
+@pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 4 * TIMES))
-def test_a_machine_behaves_like_plain_python_whatever_the_cluster_does(seed, tmp_path):
-    module = Module(seed, delays=[DELAY_S])
+def test_a_machine_behaves_like_plain_python_whatever_the_cluster_does(seed, declares, tmp_path):
+    module = Module(seed, delays=[DELAY_S], declares=declares)
     world = Story(partial(story, module), groups=2)
     world.cluster._settings.machines[module.name] = list(range(1, module.versions + 1))
     with loaded(module, tmp_path):

@@ -69,8 +69,14 @@ class Applied:
         request = [self.kind, version, method], encode_value(list(arguments))
         return read_value(self._send(client, self.ids[name], TYPE, Op.CALL, *request))
 
+    async def upgrade(self, name, client, version):
+        return read_value(self._send(client, self.ids[name], TYPE, Op.UPGRADE, [self.kind, version], b""))
+
     async def ask(self, name, method, *arguments):
-        request = ["", 0, method], encode_value(list(arguments))
+        return await self.ask_as(name, 0, method, *arguments)
+
+    async def ask_as(self, name, version, method, *arguments):
+        request = [self.kind if version else "", version, method], encode_value(list(arguments))
         return read_value(result_of(self.group.query(SLOT, self.ids[name], 0, TYPE, QueryOp.ASK, *request)))
 
     async def end(self, client):

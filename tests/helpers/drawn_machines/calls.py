@@ -36,6 +36,10 @@ class Comparison:
             await self._cancel(name, client, owner=self.any_name())
         elif chance < 0.3:
             await self.both("ask", name, "read", *arguments)
+        elif chance < 0.38 and self.module.declares:
+            await self.both("ask_as", name, random.randint(1, self.module.versions), "read", *arguments)
+        elif chance < 0.44 and self.module.declares:
+            await self.both("upgrade", name, client, random.randint(1, self.module.versions))
         else:
             version = random.choice((1, self.deployed, self.deployed))
             await self.both("call", name, client, version, random.choice(COMMANDS), *arguments)
@@ -74,6 +78,8 @@ class Comparison:
         """The result, the reason of a refusal, or the name of the exception that the class raised."""
         try:
             return await getattr(self.host, action)(*arguments)
+        except quorate.UpgradeNeeded:
+            return "UpgradeNeeded"
         except quorate.QuorateError as error:
             return str(error).partition(" in V")[0].partition(". To replace it")[0]
 

@@ -72,6 +72,44 @@ NEWER_WRITES = (
     "$table.clear()",
     "self.cancel($value)",
 )
+# For modules with `version=`. Only a leaf goes into a new row, so rows neither get deeper nor have cycles.
+NEW_ROWS = ("[0]", "{'z': [], 'a': 2}", "[[1], {'z': []}]", "{'z': leaf($row)}", "[leaf($row)] * 2")
+ROWS = ("$table.get($key)", "rows.get(key)", "$table.setdefault($key, [[]])", "value")
+IN_PLACE = (
+    "change(leaf($row))",
+    "seen.append(change($row))",
+    "$table[$key] += [1]",
+    "$table[$key] = $row",
+    "$table[$key] = $table[$key] = row = $new\nchange(row)",
+    "row = $new\n$table.setdefault($key, row)\nchange(row)",
+    "one, other = rows.get(key), rows.get($key)\nrows[key] = change(one)\nrows[$key] = change(other)",
+    "row = rows.get(key)\nrows[key] = $new\nchange(row)",
+    "row = rows.get(key)\nrows.pop(key, None)\nchange(row)",
+    "row = change(rows.pop(key, []))\nrows[$key] = row\nchange(row)",
+    "row = leaf($row)\nrow.append(9)\nseen.append(repr($row))\nrow.pop()",
+    "seen.append(leaf($row) is leaf($row))",
+    "for row in $table.values():\n    change(row)",
+    "for _, row in $table.items(0, 'b', reverse=True):\n    change(leaf(row))",
+    "for k in rows:\n    change(rows[k])",
+    "for row in $table.copy().values():\n    change(row)",
+    "for row in rows.values():\n    seen.append(repr(row))\n    change(rows.get($key))",
+    "for row in rows.values():\n    change(row)\n    rows[next(reversed(rows))] = [5]",
+)
+FUNCTIONS = """\
+def leaf(row):
+    if isinstance(row, dict):
+        return leaf(row.get('z'))
+    if not isinstance(row, list):
+        return []
+    return leaf(row[0]) if row and isinstance(row[0], list) else row
+def change(row):
+    if isinstance(row, dict):
+        row['a'] = row.pop('a', 0) + 1
+    elif isinstance(row, list):
+        row.append(len(repr(row)))
+        del row[2:-2]
+    return row
+"""
 
 # Timers and sessions have other numbers on each host, so `show` leaves the numbers out.
 COMMON = """\
@@ -112,11 +150,14 @@ class Module:
     """Has the classes ``V1``, ``V2`` and so on. A version's conversion, if any, is ``convert_VERSION``.
 
     Commands use the helper ``outer``, which uses ``inner``. So a chain of timers has at most two links.
+
+    With ``declares``, the versions from ``first_declared`` on say ``version=``, and convert with ``from_N``.
+    The methods of all versions then change rows in place.
     """
 
-    def __init__(self, seed, delays=(1, 2, 5)):
+    def __init__(self, seed, delays=(1, 2, 5), *, declares=False):
         self.random = random = Random(seed)
-        self.name = f"drawn_{seed}"
+        self.name = f"declared_{seed}" if declares else f"drawn_{seed}"
         self.versions = random.choice((1, 2, 3, 3, 4, 4))
         self._styles = random.choice((["manual"], ["manual", "super", "super and branch", "branches"]))
         is_newer = seed % 2
@@ -133,7 +174,16 @@ class Module:
             "read": random.sample(READS, 3) + random.sample(NEWER_READS, 4 * is_newer),
             "delay": [str(delay) for delay in delays],
         }
-        self.classes = "\n".join(self._class(version + 1) for version in range(self.versions))
+        self.declares, self.first_declared, self.classes = declares, self.versions + 1, ""
+        if declares:
+            self.first_declared, self.classes = random.randint(1, self.versions), FUNCTIONS
+            if self.first_declared > 3:
+                # With a branch, V3 may run two conversions in one step. They would share the rows that
+                # setdefault returns, and pass a later from_2. Plain Python cannot predict that guess.
+                self._styles = [style for style in self._styles if "branch" not in style]
+            self._writes += [*random.sample(IN_PLACE, 6), "$table[$key] = $new", "change($row)"] * 2
+            self._patterns |= {"row": ROWS, "new": NEW_ROWS}
+        self.classes += "\n".join(self._class(version + 1) for version in range(self.versions))
 
     def write(self, folder):
         """Writes the file, and prints its path for the report of a failed test."""
@@ -144,7 +194,9 @@ class Module:
     def _class(self, version):
         self._patterns["table"].append(f"self.t{version}")
         parts = [f"NAME = {self.name!r}", "t0 = quorate.StateTable()", COMMON] if version == 1 else []
-        parts += [f"VERSION = {version}", f"t{version} = quorate.StateTable()"]
+        is_declared = version >= self.first_declared
+        parts += [] if is_declared else [f"VERSION = {version}"]
+        parts.append(f"t{version} = quorate.StateTable()")
         parts.append(block("def tables(self):", f"return {', '.join(self._patterns['table'][1:])}"))
         methods = {"inner": [], "outer": ["inner"]} | {name: ["inner", "outer"] for name in COMMANDS}
         for name, helpers in methods.items():
@@ -152,17 +204,24 @@ class Module:
                 mark = "@quorate.command\n" if name in COMMANDS else ""
                 inherited = [f"seen.append(super().{name}(key, value))"] * 3 if version > 1 else []
                 parts.append(mark + self._method(f"{name}(self, key, value)", helpers, inherited))
-        reads = self._fill("return [$read, $read]")
+        reads = self._fill("change($table.get($key))\n" * self.declares + "return [$read, $read]")
         parts.append(block("@quorate.query\ndef read(self, key, value):", "rows = self.t1", reads))
+        base = f"V{version - 1}" if version > 1 else "quorate.StateMachine"
+        if is_declared:
+            return block(f"class V{version}({base}, version={version}):", *parts, *self._conversions(version))
         if version > 1 and self.random.random() < 0.7:
             self._converting.append(version)
             # A later class's branch would run this conversion with that class's helpers.
             helpers = ["inner"] if self._styles == ["manual"] else []
             parts.append(self._method(f"convert_{version}(self, key='a', value={version})", helpers, []))
             parts.append(block("def upgraded(self, former):", *self._upgraded(version)))
-        return block(
-            f"class V{version}({f'V{version - 1}' if version > 1 else 'quorate.StateMachine'}):", *parts
-        )
+        return block(f"class V{version}({base}):", *parts)
+
+    def _conversions(self, version):
+        """The required conversion, and some that replace those of earlier classes."""
+        for former in range(1, version):
+            if former == version - 1 or self.random.random() < 0.3:
+                yield self._method(f"from_{former}(self, key='a', value={version})", ["inner", "outer"], [])
 
     def _upgraded(self, version):
         branches = [block(f"if former < {one}:", f"self.convert_{one}()") for one in self._converting]

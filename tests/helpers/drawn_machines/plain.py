@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import UserDict, defaultdict
 from contextlib import contextmanager, suppress
-from copy import deepcopy
+from copy import copy, deepcopy
 from itertools import count
 from types import SimpleNamespace
 
@@ -13,28 +13,30 @@ class CommandRefused(Exception):
     pass
 
 
-ERRORS = (CommandRefused, KeyError, TypeError, AttributeError)
-"""The errors that drawn code may raise."""
+class UpgradeNeeded(Exception):
+    pass
+
+
+ERRORS = (CommandRefused, UpgradeNeeded, KeyError, TypeError, AttributeError)
+"""The errors that a drawn call may raise."""
 
 
 def rank(key):
     return (int, bytes, str).index(type(key)), key
 
 
+def separate(value):
+    """A copy in which, unlike in a ``deepcopy``, no list or dict occurs twice."""
+    if isinstance(value, dict):
+        return {key: separate(part) for key, part in value.items()}
+    return [separate(part) for part in value] if isinstance(value, (list, tuple)) else value
+
+
 class Table(UserDict):
-    """A dict with the differences that the manual names: sorted keys, copied values, ranges and ``pop``."""
-
-    lent = frozenset()
-    """The keys whose values ``setdefault`` has returned in this call. Those are not copied."""
-
-    def __getitem__(self, key):
-        return self.data[key] if key in self.lent else deepcopy(self.data[key])
+    """A dict with the differences that the manual names: sorted keys, ranges and ``pop``."""
 
     def __setitem__(self, key, value):
-        if key in self.lent and key in self and self[key] is value:
-            return
-        self.lent -= {key}
-        self.data[key] = deepcopy(value)
+        self.data[key] = value
         self.data = {key: self.data[key] for key in sorted(self.data, key=rank)}
 
     def __ior__(self, other):
@@ -50,12 +52,6 @@ class Table(UserDict):
         keys = reversed(self) if reverse else self
         return [(key, self[key]) for key in keys if rank(start) <= rank(key) < rank(end)]
 
-    def setdefault(self, key, default):
-        if key not in self:
-            self[key] = default
-        self.lent |= {key}
-        return self[key]
-
     def copy(self):
         return dict(self)
 
@@ -64,6 +60,28 @@ class Table(UserDict):
 
     def popitem(self):
         return self.data.popitem()
+
+
+class CopyingTable(Table):
+    """A table of a class without ``version=``."""
+
+    lent = frozenset()
+    """The keys whose values ``setdefault`` has returned in this call. Those are not copied."""
+
+    def __getitem__(self, key):
+        return self.data[key] if key in self.lent else separate(self.data[key])
+
+    def __setitem__(self, key, value):
+        if key in self.lent and key in self and self[key] is value:
+            return
+        self.lent -= {key}
+        super().__setitem__(key, separate(value))
+
+    def setdefault(self, key, default):
+        if key not in self:
+            self[key] = default
+        self.lent |= {key}
+        return self[key]
 
 
 class StateTable:
@@ -76,19 +94,28 @@ class StateTable:
 
 class State:
     def __init__(self):
-        self.version, self.tables = 0, defaultdict(Table)
+        self.version, self.tables = 0, {}
         self.timers, self.holds, self.events = {}, [], ()
 
 
 class StateMachine:
+    """An object serves one call or conversion."""
+
+    is_declared = False
+
+    def __init_subclass__(cls, version=None):
+        if version:
+            cls.VERSION, cls.is_declared = version, True
+
     def __init__(self, host, state, session):
         self.host, self.state, self.session = host, state, session
-        for table in state.tables.values():
-            table.lent = frozenset()
+        stored, state.tables = state.tables, defaultdict(Table if self.is_declared else CopyingTable)
+        for name, table in stored.items():
+            state.tables[name].data = separate(table.data)
 
     def after(self, seconds, method, *arguments):
         timer = b"timer %9d" % next(self.host.numbers)
-        self.state.timers[timer] = (self.host.now + seconds, timer, method.__name__, deepcopy(arguments))
+        self.state.timers[timer] = (self.host.now + seconds, timer, method.__name__, separate(arguments))
         return timer
 
     def cancel(self, timer):
@@ -129,16 +156,21 @@ class Plain:
 
     def call(self, name, client, version, method, *arguments):
         with self._undoing(name) as state:
-            former, state.version = state.version or version, max(state.version, version)
-            # The rule of upgrades, however `upgraded` is written: each conversion once, in order.
-            for step in range(former + 1, version + 1):
-                machine = self._machine(state, client, step)
-                if hasattr(machine, f"convert_{step}"):
-                    getattr(machine, f"convert_{step}")()
-            return getattr(self._machine(state, client), method)(*arguments)
+            self._convert(state, client, version)
+            return getattr(self._machine(state, client), method)(*separate(arguments))
+
+    def upgrade(self, name, client, version):
+        with self._undoing(name) as state:
+            self._convert(state, client, version)
+            return state.version
 
     def ask(self, name, method, *arguments):
-        return getattr(self._machine(self.states[name]), method)(*arguments)
+        return getattr(self._machine(copy(self.states[name])), method)(*separate(arguments))
+
+    def ask_as(self, name, version, method, *arguments):
+        if version > self.states[name].version and self.names[f"V{version}"].is_declared:
+            raise UpgradeNeeded
+        return self.ask(name, method, *arguments)
 
     def end(self, client):
         self.ended.add(client)
@@ -160,8 +192,19 @@ class Plain:
         old, new = self.states[name], self.states[new_name]
         new.version, new.tables = old.version, deepcopy(old.tables)
 
-    def _machine(self, state, session=0, version=0):
-        return self.names[f"V{version or state.version}"](self, state, session)
+    def _convert(self, state, client, wanted):
+        """The highest class with its own ``from_N`` converts version N. If there is none, the next version
+        does, however its ``upgraded`` is written."""
+        state.version = state.version or wanted
+        while state.version < wanted:
+            method = f"from_{state.version}"
+            owners = [one for one in range(1, wanted + 1) if method in vars(self.names[f"V{one}"])]
+            state.version = max(owners, default=state.version + 1)
+            machine = self._machine(state, client)
+            getattr(machine, method if owners else f"convert_{state.version}", lambda: None)()
+
+    def _machine(self, state, session=0):
+        return self.names[f"V{state.version}"](self, state, session)
 
     def _hook(self, name, method, arguments):
         with suppress(*ERRORS):  # No client waits for the error.

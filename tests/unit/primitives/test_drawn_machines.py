@@ -10,9 +10,10 @@ from tests.helpers.drawn_machines.classes import Module
 from tests.helpers.local_group import Group
 
 
+@pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 24 * TIMES))
-async def test_a_machine_behaves_like_plain_python(seed, tmp_path):
-    module = Module(seed)
+async def test_a_machine_behaves_like_plain_python(seed, declares, tmp_path):
+    module = Module(seed, declares=declares)
     with loaded(module, tmp_path):
         differences = await compare_in(Group(slots=[SLOT]), module)
     assert not differences, differences[0]

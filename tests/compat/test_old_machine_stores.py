@@ -1,0 +1,94 @@
+"""State machines that releases 1.0 and 1.1 wrote open with the same rows, and go on to ``version=``."""
+
+from __future__ import annotations
+
+import signal
+
+import pytest
+
+from quorate import UpgradeNeeded, blocking
+from tests.compat.former import VERSIONS, take_former_release
+from tests.compat.state_of_level_14 import serving
+from tests.helpers.devprocess import quorate
+from tests.helpers.waiting import wait_until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
+
+OLD = """
+import quorate
+
+class Wallet(quorate.StateMachine):
+    NAME = "Wallet"
+    accounts = quorate.StateTable()
+
+    @quorate.command
+    def pay(self, amount):
+        account = self.accounts.get("ann", {"sum": 0, "notes": []})
+        account["sum"] += amount
+        self.accounts["ann"] = account
+        self.accounts["ann"]["notes"].append("paid")  # Only version= stores this.
+
+    @quorate.query
+    def show(self):
+        return [self.VERSION, self.accounts["ann"]["sum"], self.accounts["ann"]["notes"]]
+
+class Cents(Wallet):
+    VERSION = 2
+
+    def upgraded(self, former):
+        for name, account in self.accounts.items():
+            self.accounts[name] = {**account, "sum": 100 * account["sum"]}
+
+class Bonus(Cents):
+    VERSION = 3
+
+    def upgraded(self, former):
+        for name, account in self.accounts.items():
+            account["sum"] += 1
+            self.accounts[name] = account
+            account["notes"].append("a change to a copy")
+"""
+NEW = f"""{OLD}
+class Declared(Bonus, version=4):
+    def from_3(self):
+        for account in self.accounts.values():
+            account["notes"].append("converted")
+"""
+HISTORIES = {"first": [1], "second": [1, 2], "third": [1, 2, 3], "skipped": [1, 3]}
+"""For each state machine, the versions whose clients have paid 5."""
+
+
+def rows(client):
+    return [client.machine(name).ask("show") for name in HISTORIES]
+
+
+@pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM], ids=["killed", "stopped"])
+@pytest.mark.parametrize("release", VERSIONS)
+def test_old_machines_keep_their_rows_and_go_on_to_a_declared_version(release, ending, tmp_path):
+    """A killed node has the calls of its last second only in its log, so today's code converts again."""
+    data, code = tmp_path / "data", take_former_release(tmp_path / "code", VERSIONS[release])
+    skipped = 11 if release == "1.0" else 506  # Release 1.0 runs only the last conversion.
+    written = [[1, 5, []], [2, 505, []], [3, 511, []], [3, skipped, []]]
+    with serving(data, code, OLD, ending) as url, blocking.connect(url) as client:
+        for name, versions in HISTORIES.items():
+            for version in versions:
+                client.machine(name, kind=f"Wallet:{version}").call("pay", 5)
+        assert rows(client) == written
+
+    upgraded = [[4, total + 5, ["converted", "paid"]] for total in (501, 506, 511, skipped)]
+    with serving(data, module=NEW) as url, blocking.connect(url) as client:
+        assert rows(client) == written
+        wallets = [client.machine(name, kind="Wallet:4") for name in HISTORIES]
+        with pytest.raises(UpgradeNeeded):
+            wallets[0].call("pay", 5)
+        wait_until(lambda: quorate("cluster", "upgrade", url=url).returncode == 0)
+        assert rows(client) == written
+        with pytest.raises(UpgradeNeeded, match="still runs version 1"):
+            wallets[0].ask("show")
+        assert wallets[0].upgrade() == 4
+        for wallet in wallets:
+            wallet.call("pay", 5)
+        assert rows(client) == upgraded
+
+    with serving(data, module=NEW) as url, blocking.connect(url) as client:
+        assert rows(client) == upgraded
