@@ -10,12 +10,13 @@ from types import FunctionType
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, CommandRefused, TooLarge
-from quorate.primitives.levels import LEVEL, LEVEL_OF_ANY_PYTHON, LEVEL_OF_PLAIN_PYTHON
+from quorate.primitives.levels import LEVEL, LEVEL_OF_PLAIN_PYTHON
 from quorate.primitives.replicated.machine import Context, Result, RowsExceeded
 from quorate.primitives.types.machine.machine_base import StateMachine, finish, has_level
 from quorate.primitives.types.machine.machine_frozen.conversions import unwrapped
 from quorate.primitives.types.machine.machine_sizes import is_memory_short
 from quorate.primitives.types.machine.machine_steps import BrokeRule, begin, caught
+from quorate.primitives.types.machine.machine_sums import any_python
 from quorate.primitives.types.machine.machine_values import sent_value
 from quorate.primitives.wire.codec import encode_value
 
@@ -79,9 +80,9 @@ def refusal(machine: StateMachine, method: str, error: Exception) -> Result:
     if isinstance(error, RowsExceeded):
         text = f"{name}.{method} was stopped, and changed nothing: {error} in one call"
         return Code.MACHINE_FAILED, f"{text}; do the work in parts, with self.after".encode()
-    text, view = f"{type(error).__name__} in {name}.{method}{_line(machine, method, error)}", machine._view
-    if _is_portable(machine) and isinstance(view, Context):
-        view.log_failure(text)
+    text = f"{type(error).__name__} in {name}.{method}{_line(machine, method, error)}"
+    if _is_portable(machine) and isinstance(machine._view, Context):
+        machine._view.log_failure(text)
         text = f"{_name(error)} in {name}.{method}"
     return Code.MACHINE_FAILED, f"{text}{_reason(machine, error)}".encode(errors="replace")
 
@@ -89,7 +90,7 @@ def refusal(machine: StateMachine, method: str, error: Exception) -> Result:
 def _is_portable(machine: StateMachine) -> bool:
     """Whether a call's answer must not depend on the Python version or on line numbers. Replicas store the
     answer of a command, in case the client repeats it."""
-    return not machine._reads and has_level(machine, LEVEL_OF_ANY_PYTHON)
+    return any_python.get() and not machine._reads
 
 
 def _name(error: BaseException) -> str:

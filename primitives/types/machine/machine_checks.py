@@ -4,6 +4,7 @@ loads them."""
 from __future__ import annotations
 
 import ast
+import re
 import sys
 import sysconfig
 from collections.abc import Iterable, Iterator
@@ -57,6 +58,9 @@ _HARMLESS: Final = frozenset(
         "uuid.uuid5",
     )
 )
+_PARSERS: Final = frozenset(("datetime.datetime.strptime", "time.strptime"))
+_NUMERIC_FORMAT: Final = re.compile(r"([^%]|%[dfGHIjmMSuUVwWyYz%])*")
+"""A format of ``strptime`` that needs neither the host's locale nor the names of its time zone."""
 _ROUNDED: Final = frozenset(
     f"math.{name}"
     for name in (
@@ -137,6 +141,8 @@ _ORDERING: Final = frozenset(("enumerate", "iter", "list", "map", "reversed", "t
 """These keep the order of a set."""
 _INHERITED: Final = frozenset(("after", "cancel", "emit", "hold", "is_alive", "now_ms", "session", "unhold"))
 """The names that ``StateMachine`` offers to its subclasses."""
+_INTERNAL: Final = frozenset(("_context", "_reads", "_view"))
+"""The names that ``StateMachine`` uses itself, and that a subclass may choose by accident."""
 
 
 def imports(tree: ast.Module, package: str = "") -> dict[str, str]:
@@ -194,6 +200,13 @@ class Search:
         waiting: list[tuple[Search, Definition]]
         waiting = [(self, one) for one in self._classes.values() if self._is_machine(one)]
         seen: set[Definition] = set()
+        for search, kind in {
+            one
+            for machine in self._classes.values()
+            if self._is_machine(machine)
+            for one in self._lineage(machine)
+        }:
+            yield from ((search._path, line, text) for line, text in _internal_names(kind))
         while waiting:
             search, start = waiting.pop()
             for root in search._reached([start]):
@@ -213,8 +226,8 @@ class Search:
 
     def _derives(self, node: ast.ClassDef) -> bool:
         for base in node.bases:
-            text = ast.unparse(base)
-            if text in self._classes and self._derives(self._classes[text]):
+            local = self._local_base(base)
+            if local is not None and self._derives(local):
                 return True
             if self._meaning(base).endswith(".StateMachine"):
                 return True
@@ -228,8 +241,13 @@ class Search:
             for search, one in self._bases(base)
         )
 
-    def _bases(self, base: ast.expr) -> list[tuple[Search, Definition]]:
+    def _local_base(self, base: ast.expr) -> ast.ClassDef | None:
+        """The class of this module that a base names. A class may have the name of its imported base."""
         local = self._classes.get(name_of(base))
+        return local if local is not None and (local.end_lineno or 0) < base.lineno else None
+
+    def _bases(self, base: ast.expr) -> list[tuple[Search, Definition]]:
+        local = self._local_base(base)
         return self._definitions(self._meaning(base)) if local is None else [(self, local)]
 
     def _meaning(self, node: ast.expr) -> str:
@@ -263,9 +281,9 @@ class Search:
         origin = search._imported.get(name, "")
         return [] if origin in ("", meaning) else search._definitions(origin)
 
-    def _lineage(self, node: ast.ClassDef) -> Iterator[ast.stmt]:
-        """The statements in the body of a class, and of its base classes in the project."""
-        yield from node.body
+    def _lineage(self, node: ast.ClassDef) -> Iterator[tuple[Search, ast.ClassDef]]:
+        """A class and its base classes in the project."""
+        yield self, node
         for base in node.bases:
             for search, one in self._bases(base):
                 if isinstance(one, ast.ClassDef):
@@ -288,7 +306,7 @@ class Search:
         remedy = "keep what must last in a quorate.StateTable"
         lasting = frozenset(_containers(self.tree.body))
         if isinstance(root, ast.ClassDef) and self._is_machine(root):
-            body = list(self._lineage(root))
+            body = [node for _, kind in self._lineage(root) for node in kind.body]
             tables = frozenset(f"self.{name}" for name in _containers(body, frozenset(("StateTable",))))
             constants = {name_of(one) for node in body for one in _targets(node)}
             assignments = (one for one in ast.walk(root) if not _updates_table(one, tables))
@@ -316,7 +334,10 @@ class Search:
             if isinstance(node, ast.Attribute) and self._meaning(node):
                 return
         for part in _evaluated(node):
-            if not (part is getattr(node, "func", None) and self._names_zone(node)):
+            if not (
+                part is getattr(node, "func", None)
+                and (self._names_zone(node) or self._parses_numbers(node, known))
+            ):
                 yield from self._within(part, known)
 
     def _names_zone(self, node: ast.AST) -> bool:
@@ -326,6 +347,18 @@ class Search:
             and self._meaning(node.func) == "datetime.datetime.fromtimestamp"
             and (len(node.args) == 2 or any(one.arg == "tz" for one in node.keywords))
         )
+
+    def _parses_numbers(self, node: ast.AST, known: frozenset[str]) -> bool:
+        """Whether this is ``strptime`` with a numeric format, in the call or in a constant of the module."""
+        if not (isinstance(node, ast.Call) and self._meaning(node.func) in _PARSERS and len(node.args) == 2):
+            return False
+        given: ast.expr | None = node.args[1]
+        name = name_of(node.args[1])
+        if name not in known and list(_stored(self.tree.body)).count(name) == 1:
+            for one in self.tree.body:
+                if isinstance(one, (ast.AnnAssign, ast.Assign)) and name in map(name_of, _targets(one)):
+                    given = one.value
+        return isinstance(given, ast.Constant) and _NUMERIC_FORMAT.fullmatch(str(given.value)) is not None
 
     def _problem(self, node: ast.AST) -> str:
         if isinstance(node, ast.Global):
@@ -341,6 +374,11 @@ class Search:
         if isinstance(node, (ast.Name, ast.Attribute)):
             meaning = self._meaning(node)
             module, dot, _ = meaning.partition(".")
+            if meaning in _PARSERS:
+                return (
+                    f"{meaning} reads names, such as %b and %Z, by the host's locale and time zone: write a "
+                    'format of numbers, such as "%d.%m.%Y %z", in the call or in a constant of this module'
+                )
             if meaning in _ROUNDED:
                 return f"{meaning} differs in its last digits between CPUs: use integers"
             if dot and module in _MODULES and not _is_harmless(meaning):
@@ -424,12 +462,13 @@ def _is_container(node: ast.expr | None, kinds: frozenset[str] = _CONTAINERS) ->
 
 def _changes(node: ast.AST, lasting: frozenset[str]) -> Iterator[ast.expr]:
     """Each place that changes one of the containers ``lasting``."""
+    lasting -= _variables(node)
     if isinstance(node, _SCOPES):
         names = [one.arg for one in (*node.args.posonlyargs, *node.args.args)]
         defaults: list[tuple[str, ast.expr | None]]
         defaults = [*zip(reversed(names), reversed(node.args.defaults), strict=False)]
         defaults += zip((one.arg for one in node.args.kwonlyargs), node.args.kw_defaults, strict=True)
-        lasting = lasting - _variables(node) | {name for name, value in defaults if _is_container(value)}
+        lasting |= {name for name, value in defaults if _is_container(value)}
     targets = node.targets if isinstance(node, ast.Delete) else _targets(node)
     changed = [one.value for one in targets if isinstance(one, ast.Subscript)]
     if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in _CHANGING:
@@ -439,6 +478,15 @@ def _changes(node: ast.AST, lasting: frozenset[str]) -> Iterator[ast.expr]:
             yield one
     for part in ast.iter_child_nodes(node):
         yield from _changes(part, lasting)
+
+
+def _internal_names(kind: ast.ClassDef) -> Iterator[tuple[int, str]]:
+    """Each line that defines one of ``_INTERNAL``. With ``version=``, that is an error at the import."""
+    if not any(one.arg == "version" for one in kind.keywords):
+        for node in kind.body:
+            for name in _INTERNAL.intersection(_stored([node])):
+                text = f"{kind.name}.{name} clashes with a name that quorate.StateMachine uses itself"
+                yield node.lineno, f"{text}, so calls may fail: rename it"
 
 
 def _updates_table(node: ast.AST, tables: frozenset[str]) -> bool:

@@ -24,7 +24,7 @@ from quorate.primitives.types.machine.machine_sizes import (
     percent,
     spec,
 )
-from quorate.primitives.types.machine.machine_sums import adds_in_order, portable_sum
+from quorate.primitives.types.machine.machine_sums import any_python, portable_sum
 
 __all__ = [
     "BrokeRule",
@@ -78,7 +78,7 @@ _current: Final[ContextVar[_Steps | None]] = ContextVar("steps", default=None)
 
 def begin(level: int = 0) -> None:
     """Starts to count for another call, which has the features of ``level``."""
-    adds_in_order.set(level >= LEVEL_OF_ANY_PYTHON)
+    any_python.set(level >= LEVEL_OF_ANY_PYTHON)
     _current.set(_Steps())
 
 

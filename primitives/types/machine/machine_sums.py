@@ -12,8 +12,8 @@ from functools import reduce, update_wrapper
 from operator import add
 from typing import Any, Final
 
-adds_in_order: Final[ContextVar[bool]] = ContextVar("adds_in_order", default=False)
-"""False for old log entries, and while the module is imported, since they use its constants."""
+any_python: Final[ContextVar[bool]] = ContextVar("any_python", default=False)
+"""Whether the call has ``LEVEL_OF_ANY_PYTHON``. An import lacks it: old entries use its constants, too."""
 
 
 def _in_order(items: Any, /, start: Any = 0) -> Any:
@@ -24,7 +24,7 @@ class _Sum:
     """Looks like the built-in function to old log entries. A function would become a method in a class."""
 
     def __call__(self, /, *arguments: Any, **named: Any) -> Any:
-        return _in_order(*arguments, **named) if adds_in_order.get() else sum(*arguments, **named)
+        return _in_order(*arguments, **named) if any_python.get() else sum(*arguments, **named)
 
     def __repr__(self) -> str:
         return repr(sum)
