@@ -22,8 +22,8 @@ class InvariantViolation(BaseException):
 
 
 class MachineMissing(InvariantViolation):
-    """The log has calls of a user's machine that this node does not know. The node stops, and can continue
-    once it is started with the machine's module. The text says so."""
+    """The log has calls of a user's machine that this node lacks, or has in an edited form. The node stops,
+    and can continue once it is started with the machine's module. The text says so."""
 
 
 class Retry(StrEnum):

@@ -26,6 +26,7 @@ from quorate.shards.node.offline.recovering import Survivor
 from quorate.shards.node.offline.restoring import Restored, Wishes
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, StoreFull
 from quorate.shards.replica.system.orderings import RAFT
+from quorate.shards.replica.system.seals import NO_SEALS, OwnSeals
 from quorate.shards.runtime.peers.membership import decode_admission, encode_admission
 from quorate.shards.storage.database.cache import CacheDirectory
 from quorate.shards.storage.database.connection import DatabaseConnection
@@ -132,7 +133,14 @@ def _unused(journal: PostgresJournal) -> Look:
     return look
 
 
-def recover(url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wait_s: float | None) -> bool:
+def recover(
+    url: str,
+    schema: str,
+    is_confirmed: Callable[[], bool],
+    *,
+    lock_wait_s: float | None,
+    seals: OwnSeals = NO_SEALS,
+) -> bool:
     """Makes what the journal has the whole cluster, under a new id. Returns False unless the user
     confirms. Raises Failure."""
     with _workplace(url, schema) as place:
@@ -148,7 +156,7 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wai
         cache.store.load()
         if not cache.store.replicas():
             raise Failure(f"the cluster has never served: delete it with {journal.removal}")
-        survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S))
+        survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S), seals=seals)
         _describe(look)
         if survivor.state.access.tokens:
             notice("tokens that were revoked since then are valid again; check `quorate token ls` afterwards")

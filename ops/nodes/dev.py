@@ -41,6 +41,7 @@ from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, Started, 
 from quorate.primitives.errors import QuorateError
 from quorate.router.lines import write_line
 from quorate.router.tls.certificates import Tls
+from quorate.shards.replica.system.seals import ALL
 from quorate.shards.requirements import require_rocksdb
 
 HOST: Final = "127.0.0.1"
@@ -128,9 +129,11 @@ class DevOptions:
     """Lowest level that the nodes log to standard error."""
 
     def shared(self) -> Options:
-        """The options of ``serve`` that are the same for all nodes."""
+        """The options of ``serve`` that are the same for all nodes. They accept edited state machines."""
         names = {field.name for field in fields(self)} & DECLARED.keys() - PER_NODE
-        return Options(**{name: getattr(self, name) for name in names})
+        return Options(
+            **{name: getattr(self, name) for name in names}, reseal=[ALL] if self.machine else None
+        )
 
 
 def place(options: DevOptions, directory: Path, number: int, *, joined: bool = False) -> DevNode:

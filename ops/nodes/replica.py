@@ -117,6 +117,8 @@ class ReplicaConfig:
     grow_after: float | None = None
     """With ``groups="auto"``, double the groups once the nodes have outnumbered them for this many seconds.
     Default: 600."""
+    reseal: Sequence[str] = ()
+    """Deployed versions of state machines whose edits to accept, such as ``Orders:1``."""
     # New fields go here and need a default, because pickles list the fields by position.
 
 
@@ -234,6 +236,7 @@ def _options(config: ReplicaConfig) -> Options:
         label=None if labels is None else [f"{name}={value}" for name, value in labels.items()],
         machine=list(given.pop("machines")),
         stop_machine=list(given.pop("stop_machines")),
+        reseal=list(given["reseal"]),
         tls_cert=tls.cert,
         tls_key=tls.key,
         tls_ca=tls.ca,

@@ -16,7 +16,7 @@ from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.admission import UNKNOWN, PartitionTable
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.surroundings import Shortage
-from quorate.shards.replica.system.node_labels import machines_of_all
+from quorate.shards.replica.system.node_labels import AWAITS_SEALS, machines_of_all
 from quorate.shards.replica.system.quotas import Over, of_quotas, refusals
 from quorate.shards.replica.system.state import ClusterState, Member
 
@@ -89,6 +89,7 @@ class KnownPartitions:
         if cluster.members is not self._members:
             self._members = cluster.members
             self._table.machines = machines_of_all(cluster.members.values())
+            self._table.awaits_seals = any(AWAITS_SEALS in one.labels for one in cluster.members.values())
 
     def _follow_quotas(self, settings: dict[str, Any]) -> None:
         if settings != self._quotas:

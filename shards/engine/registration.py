@@ -5,22 +5,24 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES, LEVEL_OF_KEPT_REPLACEMENTS
+from quorate.primitives.errors import MachineMissing
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES, LEVEL_OF_KEPT_REPLACEMENTS, LEVEL_OF_SEALS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.interfaces.surroundings import RandomSource
-from quorate.shards.replica.system.node_labels import Labels, labels_after_start, whole_labels
+from quorate.shards.replica.system.node_labels import AWAITS_SEALS, Labels, labels_after_start, whole_labels
 from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, InitialCluster
-from quorate.shards.replica.system.records import bootstrap_record, member_record, node_record
-from quorate.shards.replica.system.state import NodeState
+from quorate.shards.replica.system.records import bootstrap_record, member_record, node_record, seal_record
+from quorate.shards.replica.system.seals import OwnSeals, objection_to_seals, seals_to_store
+from quorate.shards.replica.system.state import ClusterState, NodeState
 
 REGISTER_RETRY_TICKS: Final = 10
 """Interval at which this node proposes its records for group 0 until they are applied."""
 BOOTSTRAP_RETRY_TICKS: Final = 2
-"""The retry interval for the record that bootstraps the cluster. It is short, since everything else waits for
-that record."""
+"""The retry interval for the record that bootstraps the cluster, and for seals. It is short, since calls wait
+for them."""
 BOOTSTRAP_PATIENCE_TICKS: Final = 100
 """How long the first leader of group 0 waits to learn the feature levels of all initial members. After this
 timeout it bootstraps the cluster with the lowest level, which ``quorate cluster upgrade`` can raise."""
@@ -40,6 +42,9 @@ class Registration:
         """The bootstrap configuration that the initial members agreed on, if this process knows it."""
         self._own: NodeInfo | None = None
         self._labels: tuple[tuple[str, str], ...] | None = None
+        self._seals: Final = OwnSeals(context.settings.seals, list(context.settings.resealed))
+        self._is_sealed = not context.settings.seals
+        """Whether group 0 has had this node's seals since it started. Another node may replace them later."""
         self._ticks = 0
         """Ticks since this node last compared group 0's state with its own records."""
         self._bootstrap_ticks = 0
@@ -67,16 +72,19 @@ class Registration:
         member = state.members.get(self._node)
         if state.level < LEVEL_OF_CHANGES or member is None:
             return True
-        return self._labelled(member.labels) == member.labels
+        if self._must_seal(state) and any(seals_to_store(state, self._seals).values()):
+            return False
+        return self._labelled(state, member.labels) == member.labels
 
     def tick(self, ticks: int) -> None:
         """Every few ticks, proposes this node's addresses and labels to group 0 unless they are recorded
         already. Before the cluster has formed, it proposes the bootstrap record instead."""
         self._ticks += ticks
-        has_formed = self._cluster.state is not None
-        if self._ticks >= (REGISTER_RETRY_TICKS if has_formed else BOOTSTRAP_RETRY_TICKS):
+        state = self._cluster.state
+        is_urgent = state is None or self._must_seal(state)
+        if self._ticks >= (BOOTSTRAP_RETRY_TICKS if is_urgent else REGISTER_RETRY_TICKS):
             self._ticks = 0
-            if has_formed:
+            if state is not None:
                 self._propose_own_records()
             else:
                 self._bootstrap()
@@ -122,14 +130,35 @@ class Registration:
         member = state.members[own_id]
         if state.level >= LEVEL_OF_KEPT_REPLACEMENTS:
             member = member._replace(takes_over=NodeId(0))  # Keeps a replacement that is logged meanwhile.
-        labels = self._labelled(labels_after_start(member.labels, self._labels))
+        labels = self._labelled(state, labels_after_start(member.labels, self._labels))
+        if self._must_seal(state):
+            objection = objection_to_seals(state, self._seals)
+            if objection:
+                raise MachineMissing(objection)
+            seals = seals_to_store(state, self._seals)
+            if seals:
+                self._log(seal_record(member._replace(labels=labels), state.shard_map.version, seals))
+                return
+            self._is_sealed = labels == member.labels
         if labels != member.labels and state.level >= LEVEL_OF_CHANGES:
             self._log(member_record(member, member._replace(labels=labels)))
         elif self._settings.leaves and member.state == NodeState.ACTIVE:
             self._log(member_record(member, member._replace(state=NodeState.LEAVING)))
 
-    def _labelled(self, labels: Labels) -> Labels:
-        return whole_labels(labels, self._settings.machines, self._settings.services)
+    def _must_seal(self, state: ClusterState) -> bool:
+        return not self._is_sealed and state.level >= LEVEL_OF_SEALS
+
+    def _labelled(self, state: ClusterState, labels: Labels) -> Labels:
+        """Adds the node's own labels. They leave out the versions whose seals group 0 cannot store yet."""
+        settings = self._settings
+        if state.level >= LEVEL_OF_SEALS or not any(settings.seals.values()):
+            return whole_labels(labels, settings.machines, settings.services)
+        machines: dict[str, list[int]] = {}
+        for name, versions in settings.machines.items():
+            for version in versions:
+                if not settings.seals.get(f"{name}:{version}"):
+                    machines.setdefault(name, []).append(version)
+        return tuple(sorted([*whole_labels(labels, machines, settings.services), AWAITS_SEALS]))
 
     def _log(self, record: bytes) -> None:
         self._send_request(NodePart.NONE, 0, SYSTEM_GROUP, record)

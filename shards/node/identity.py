@@ -14,11 +14,13 @@ from quorate.router.tls.certificates import Credentials
 from quorate.shards.engine.engine import Engine
 from quorate.shards.logs import log
 from quorate.shards.node.platform import Platform
+from quorate.shards.node.sealing import own_seals
 from quorate.shards.replica.interfaces.store import Store
 from quorate.shards.replica.system.levels import OWN_LEVELS
 from quorate.shards.replica.system.machine import RECOVERIES
-from quorate.shards.replica.system.node_labels import whole_labels
+from quorate.shards.replica.system.node_labels import JOINING_SEALS, whole_labels
 from quorate.shards.replica.system.orderings import RAFT, ordering_of
+from quorate.shards.replica.system.seals import encode_seals
 from quorate.shards.replica.system.state import GROUPS_AUTO, Setting
 from quorate.shards.runtime.peers.bootstrap import (
     Founder,
@@ -113,6 +115,8 @@ def join_request(config: NodeConfig) -> JoinRequest:
     given = config.labels or ()
     # Leaders refuse the calls of a state machine that a member lacks, from the member's admission on.
     labels = whole_labels(given, known_versions() if config.machines else {}, {})
+    if config.machines:
+        labels += ((JOINING_SEALS, encode_seals(own_seals(config.machines, config.reseal))),)
     # Members refuse a request with more labels. The node then registers its state machines once it runs.
     return JoinRequest(client, peer, config.spare, labels if len(labels) <= LABELS_MAX else given)
 

@@ -38,6 +38,7 @@ from quorate.shards.node.identity import Identity, check_restored_starts_alone, 
 from quorate.shards.node.maintenance import follow_files, jobs_of
 from quorate.shards.node.parts import NodeFiles, Parts, Resources, span_maker
 from quorate.shards.node.platform import Platform, SystemClock, SystemPlatform
+from quorate.shards.node.sealing import load_sealed
 from quorate.shards.node.self_description import waits_for
 from quorate.shards.node.servers import Servers, import_servers
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, Syncer
@@ -49,7 +50,6 @@ from quorate.shards.runtime.process.config import (
     NodeRemoved,
     StartError,
     credentials_of,
-    load_machines,
     reason_to_stop,
 )
 from quorate.shards.runtime.process.faults import keep_running
@@ -98,7 +98,7 @@ async def run_node(
     """
     platform = platform or SystemPlatform()
     if prepared is None:
-        load_machines(config.machines)
+        load_sealed(config.machines, config.reseal)
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
     try:
@@ -131,7 +131,7 @@ def prepared_node(config: NodeConfig) -> Iterator[NodeFiles]:
     """Prepares a standby, which runs the node later, and again after each outage of its database. Raises
     :class:`StartError` now if the node could not start. It reads the node's files and imports its modules
     only here, so that a takeover neither waits for them nor fails because they have changed."""
-    load_machines(config.machines)
+    load_sealed(config.machines, config.reseal)
     import_servers(config)
     if config.tracing:
         span_maker(config, SystemClock())

@@ -25,9 +25,11 @@ from quorate.shards.logs import log
 from quorate.shards.node.node import RunningNode, prepared_node, run_node
 from quorate.shards.node.parts import NodeFiles
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
+from quorate.shards.node.sealing import last_state, own_seals
 from quorate.shards.node.servers import serve_standby
 from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.replica.system.seals import OwnSeals, objection_to_seals
 from quorate.shards.runtime.process.config import (
     DatabaseConfig,
     DirectoryInUse,
@@ -100,6 +102,8 @@ async def run_on_database(
         roles = Roles(journal, host, settings, platform.clock, platform.random, seen=cache.seen)
         host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
         host.after_report += Precedence(roles).check, partial(_report_warnings, roles, files)
+        if config.machines:
+            roles.check_cache = partial(_check_seals, own_seals(config.machines, config.reseal))
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
         async with trio.open_nursery() as nursery:
@@ -117,6 +121,15 @@ def _report_warnings(roles: Roles, files: NodeFiles) -> None:
     """Adds the current warnings about this process's certificates to its next report."""
     warnings = tuple(files.certificates.warnings)
     roles.ports = Ports.decode(roles.settings.ports)._replace(warnings=warnings).encode()
+
+
+def _check_seals(own: OwnSeals, store: RocksStore) -> None:
+    """Refuses edited state machines before the process stands by, so that a deployment stops while the active
+    process still runs. The node checks them again at each takeover."""
+    store.load()
+    state = last_state(store)
+    if state is not None and (objection := objection_to_seals(state, own)):
+        raise Incompatible(objection)
 
 
 async def _run_roles(roles: Roles) -> None:

@@ -28,6 +28,7 @@ from quorate.primitives.levels import (
     LEVEL_OF_LARGE_KEY_SPACES,
     LEVEL_OF_MACHINES,
     LEVEL_OF_RESERVATIONS,
+    LEVEL_OF_SEALS,
     LEVEL_OF_SUCCESSION,
     LEVEL_OF_TRACES,
     LEVEL_OF_UNDELIVERED,
@@ -68,6 +69,7 @@ _SYSTEM_OPERATIONS: Final = {
     SystemOp.NODE: LEVEL_MIN,
     **dict.fromkeys(range(SystemOp.ADMIT, SystemOp.RECOVER + 1), LEVEL_OF_CHANGES),
     SystemOp.ACCESS: LEVEL_OF_ACCESS,
+    SystemOp.SEAL: LEVEL_OF_SEALS,
 }
 _SECTIONS: Final = {
     **dict.fromkeys(range(SectionKind.RAFT, SectionKind.ADMIN_REPLY + 1), LEVEL_MIN),

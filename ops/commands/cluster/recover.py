@@ -30,8 +30,10 @@ from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP
 from quorate.router.lineage import successor_id
 from quorate.shards.node.offline.recovering import Remains, Survivor, read_state, sole_admission
+from quorate.shards.node.sealing import own_seals
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.replica.system.hosts import host_of_node
+from quorate.shards.replica.system.seals import OwnSeals
 from quorate.shards.runtime.process.config import StartError, load_machines
 from quorate.shards.runtime.process.machine_watchdog import watching_machines
 from quorate.shards.runtime.process.siblings import record_recovered_cluster
@@ -76,6 +78,7 @@ def recover(
     database_schema: Schema | None = None,
     machine: Annotated[Sequence[str], Parameter(metavar="MODULE", read=str, repeats=True)] = (),
     stop_machine: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
+    reseal: Annotated[Sequence[str], Parameter(metavar="CLASS:VERSION", read=str, repeats=True)] = (),
     lock_wait: SecondsOrZero | None = None,
     yes: Flag = False,
 ) -> int:
@@ -108,6 +111,8 @@ def recover(
         the logs. May be repeated.
     stop_machine
         Stop this state machine for good, as for `quorate serve`. May be repeated.
+    reseal
+        Accept an edit of this version of a state machine, as for `quorate serve`. May be repeated.
     lock_wait
         The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
         none holds any. Default: the longest session timeout in the data, or lease of up to 5m; at least 10s.
@@ -120,20 +125,23 @@ def recover(
         sys.path.insert(0, os.getcwd())  # Machines are found where `python` would find them.
     try:
         load_machines(machine)
+        seals = own_seals(machine, reseal)
         with watching_machines(stop_machine, handles_signals=False) if machine else nullcontext():
             if isinstance(place, Path):
-                return _recover_directory(place, also, yes=yes, lock_wait_s=lock_wait)
-            return _recover_database(*place, yes=yes, lock_wait_s=lock_wait)
+                return _recover_directory(place, also, seals, yes=yes, lock_wait_s=lock_wait)
+            return _recover_database(*place, seals, yes=yes, lock_wait_s=lock_wait)
     except StartError as error:
         raise Failure(str(error)) from None
     except MachineMissing as error:
         raise Failure(f"{error}; run `quorate recover` again, with the nodes' --machine") from None
 
 
-def _recover_directory(data: Path, also: Sequence[Path], *, yes: bool, lock_wait_s: float | None) -> int:
+def _recover_directory(
+    data: Path, also: Sequence[Path], seals: OwnSeals, *, yes: bool, lock_wait_s: float | None
+) -> int:
     try:
         with ExitStack() as opened:
-            host = _Host(data, opened)
+            host = _Host(data, opened, seals)
             host.open_others(also)
             try:
                 is_recovered = _recover(host, yes=yes, lock_wait_s=lock_wait_s)
@@ -158,9 +166,10 @@ def _recover_directory(data: Path, also: Sequence[Path], *, yes: bool, lock_wait
 class _Host:
     """The open stores of the surviving host, and those that --also names."""
 
-    def __init__(self, data: Path, opened: ExitStack) -> None:
+    def __init__(self, data: Path, opened: ExitStack, seals: OwnSeals) -> None:
         self.data: Final = data
         self._opened: Final = opened
+        self._seals: Final = seals
         paths = _further(data)
         # Without further stores nothing could replace the first one, so its own error is the answer.
         self.first = self._if_whole(data) if paths else opened.enter_context(_opened(data))
@@ -216,7 +225,9 @@ class _Host:
         """Until there is a first store, a further one stands in, to show what has survived."""
         stores = {path: store for path, (_, store) in self.others.items()}
         directory, store = self.first or self.others[next(iter(self.further))]
-        return Survivor(store, directory.store_id, partial(time.sleep, _PAUSE_S), stores, self.name)
+        return Survivor(
+            store, directory.store_id, partial(time.sleep, _PAUSE_S), stores, self.name, seals=self._seals
+        )
 
     def replace_first(self) -> _Open:
         """Sets the first store aside, and opens an empty one in its place."""
@@ -258,13 +269,13 @@ def _further(*directories: Path) -> list[Path]:
     return [path for data in directories for path in further_with_data(data)]
 
 
-def _recover_database(url: str, schema: str, *, yes: bool, lock_wait_s: float | None) -> int:
+def _recover_database(url: str, schema: str, seals: OwnSeals, *, yes: bool, lock_wait_s: float | None) -> int:
     from quorate.ops.backups import databases
 
     def is_confirmed() -> bool:
         return yes or _confirmed("Go on without the later writes?")
 
-    if not databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s):
+    if not databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s, seals=seals):
         notice("nothing was changed")
         return FAILED
     notice(f"the cluster in the schema {schema} is recovered; start its processes, and restart any that wait")

@@ -53,6 +53,7 @@ def embedded(
     name: str | None = None,
     machines: Sequence[str] = (),
     stop_machines: Sequence[str] = (),
+    reseal: Sequence[str] = (),
     tracing: float | None = None,
 ) -> AbstractAsyncContextManager[Client]:
     """Runs a single node inside this process, without a network, and returns its client, under trio or
@@ -63,9 +64,9 @@ def embedded(
 
     ``directory`` keeps the data. It is created if needed, and one block at a time can use it. ``groups``, 1
     to 16384, only has an effect when the directory is new. ``machines`` are modules with your own state
-    machines, such as ``shop.auctions``. ``stop_machines`` is like ``quorate serve --stop-machine``. The other
-    arguments are those of :func:`~quorate.connect`; with ``tracing``, the node makes spans, too. When a call
-    returns, its effect is synced to disk.
+    machines, such as ``shop.auctions``. ``stop_machines`` and ``reseal`` are like ``--stop-machine`` and
+    ``--reseal`` of ``quorate serve``. The other arguments are those of :func:`~quorate.connect`; with
+    ``tracing``, the node makes spans, too. When a call returns, its effect is synced to disk.
 
     Entering the block opens the store and waits until the node serves. It raises :class:`DirectoryInUse` if
     the directory is already open, in this process or in another one. It raises another :class:`StartError` if
@@ -94,6 +95,7 @@ def embedded(
         engine=EngineSettings(has_all_clients=True),
         machines=tuple(machines),
         stopped_machines=tuple(stop_machines),
+        reseal=tuple(reseal),
         tracing=tracing is not None,
     )
     if tracing is not None:

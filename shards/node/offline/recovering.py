@@ -52,9 +52,11 @@ from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import machines_of
 from quorate.shards.replica.system.records import node_record, recover_record, setting_record, state_query
+from quorate.shards.replica.system.seals import NO_SEALS, OwnSeals, objection_to_seals, records_keeping_seals
 from quorate.shards.replica.system.state import ClusterState, Setting
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.membership import Admission, encode_admission
+from quorate.shards.runtime.process.config import StartError
 
 _READ_BYTES: Final = 1 << 20
 _FLUSH_BYTES: Final = 8 << 20
@@ -184,11 +186,14 @@ class Survivor:
         pause: Callable[[], None],
         others: Mapping[str, Store] = MappingProxyType({}),
         name: str = "",
+        *,
+        seals: OwnSeals = NO_SEALS,
     ) -> None:
         """Reads the stores, and changes nothing. ``pause`` is called before a write that the busy store has
         refused is retried. ``others``: stores of other nodes by name, which are only read. ``name``: the
         node's name. With it, ``store`` may be a new one that replaces a damaged store. Raises
-        :class:`StoreDamaged` if a node does not know its cluster, or belongs to another one."""
+        :class:`StoreDamaged` if a node does not know its cluster, or belongs to another one, and
+        ``StartError`` if ``seals`` shows that a deployed state machine was edited."""
         self._store: Final = store
         self._pause: Final = pause
         self._stores: Final = {"": store, **others}
@@ -218,6 +223,9 @@ class Survivor:
         ]
         if state is None or not mine:
             raise StoreDamaged("the cluster has removed this node: begin with another one")
+        if objection := objection_to_seals(state, seals):
+            raise StartError(objection)
+        self._seals: Final = seals
         self.state: Final[ClusterState] = state
         self.node: Final = mine[0].id
         self.info: Final = mine[0]._replace(name=name or mine[0].name, store_id=store_id)
@@ -339,6 +347,7 @@ class Survivor:
         records = [record] if is_known else [record, node_record(self.info)]
         if self.state.settings.get(Setting.PAUSED):  # The nodes that join would get no replicas.
             records.append(setting_record(Setting.PAUSED, None))
+        records += records_keeping_seals(self.state, self._seals)
         # Group 0 comes last, since every earlier step can be repeated.
         keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], records=records)
         return incarnation

@@ -36,6 +36,7 @@ from quorate.shards.replica.system.records import (
     setting_record,
     state_query,
 )
+from quorate.shards.replica.system.seals import records_keeping_seals
 from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
 Rows = Iterable[tuple[bytes, bytes]]
@@ -201,7 +202,7 @@ class Restoring:
         Returns the number of tokens."""
         applier = self._applier(SYSTEM_GROUP)
         state = self._cluster(applier)
-        records = [level_record(max(LEVEL, state.level))]
+        records = [level_record(max(LEVEL, state.level)), *records_keeping_seals(state)]
         records += [end_move_record(move, done=False) for move in state.moves]
         records += [
             member_record(member, member._replace(state=NodeState.LOST)) for member in state.members.values()

@@ -6,6 +6,7 @@ here, and are never reused.
 
 from __future__ import annotations
 
+import json
 import struct
 from typing import Any, ClassVar, Final, NamedTuple
 
@@ -17,6 +18,7 @@ from quorate.primitives.levels import (
     LEVEL_OF_CHANGES,
     LEVEL_OF_ENTRIES,
     LEVEL_OF_KEPT_REPLACEMENTS,
+    LEVEL_OF_SEALS,
 )
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, TableView, View
 from quorate.primitives.wire.codec import pack, unpack
@@ -162,6 +164,8 @@ class SystemMachine(Machine):
             return self._setting(ctx, facts, *args)
         if op == SystemOp.ACCESS:
             return self._access(ctx, facts, args, body)
+        if op == SystemOp.SEAL and facts.level >= LEVEL_OF_SEALS:
+            return self._seal(ctx, facts, args, body)
         return Code.BAD_REQUEST, b"unknown operation"
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
@@ -307,6 +311,16 @@ class SystemMachine(Machine):
         if known.state != expected:
             return _refused(f"node {node} is in another state by now")
         _save_member(ctx, wanted)
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+    def _seal(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
+        node, version, labels = args
+        if version != facts.version:
+            return _refused("the cluster's state has changed meanwhile")
+        for key, seal in json.loads(body).items():
+            ctx.table(SETTINGS).put(f"{Setting.SEAL}{key}".encode(), pack([seal]))
+        _save_member(ctx, _member_of(ctx, NodeId(node))._replace(labels=labels_of(unpack(labels))))
         _save(ctx, facts._replace(version=facts.version + 1))
         return OK
 

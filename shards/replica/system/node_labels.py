@@ -15,6 +15,11 @@ from quorate.shards.replica.system.state import Member, NodeState
 
 _MACHINE: Final = "machine:"
 _SERVICE: Final = "service:"
+JOINING_SEALS: Final = "seals:"
+"""This label carries a node's seals in its request to join. It stays, empty, until the node registers."""
+AWAITS_SEALS: Final = ("seals:awaited", "upgrade")
+"""The label of a node that will name more versions as soon as the feature level lets it store their seals."""
+_OWN: Final = (_MACHINE, _SERVICE, JOINING_SEALS)
 
 Labels = tuple[tuple[str, str], ...]
 
@@ -44,7 +49,7 @@ def whole_labels(
 def set_by_users(labels: Mapping[str, str]) -> Labels:
     """Returns the (name, value) labels that an operator gave a node with ``--label``, without the labels that
     the node adds by itself."""
-    return tuple(label for label in labels.items() if not label[0].startswith((_MACHINE, _SERVICE)))
+    return tuple(label for label in labels.items() if not label[0].startswith(_OWN))
 
 
 def service_of(labels: Labels, name: str) -> str:

@@ -6,6 +6,7 @@ no answer sends it again. ``CONDITION`` with a text means that nothing has chang
 
 from __future__ import annotations
 
+import json
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
@@ -73,6 +74,9 @@ class SystemOp:
     ACCESS: Final = 14
     """``[kind, name]``: stores the body as a row of :mod:`quorate.shards.replica.system.access`, such as a
     user or a role. An empty body removes the row. Needs level 4."""
+    SEAL: Final = 15
+    """``[node, version, labels]``: stores the seals in the body, which is JSON, and the node's labels, if the
+    cluster's state still has that version. Needs level 15."""
 
     STATE: Final = 17
     """A query that makes the state machine reload ``SystemMachine.state``. Only a node sends it, to its own
@@ -148,6 +152,12 @@ def member_record(expected: Member, wanted: Member) -> bytes:
     feature level 14 on, a ``takes_over`` of 0 keeps the recorded one."""
     args = [expected.node, expected.state, wanted.state, wanted.takes_over]
     return _record(SystemOp.MEMBER, args, _labels(wanted.labels))
+
+
+def seal_record(member: Member, version: int, seals: dict[str, dict[str, str]]) -> bytes:
+    """Encodes the record for group 0 that stores seals together with the labels of ``member``. It takes
+    effect only if the shard map still has ``version``, so of two nodes with different code only one wins."""
+    return _record(SystemOp.SEAL, [member.node, version, _labels(member.labels)], json.dumps(seals).encode())
 
 
 def _labels(labels: Iterable[tuple[str, str]]) -> bytes:

@@ -93,6 +93,8 @@ class Setting:
     ``path``, ``bytes``, ``written`` and ``error``. ``saved``: when the last one that succeeded began."""
     LOSS_ACCEPTED: Final = "loss-accepted"
     """The ids of the nodes that ``member replace --accept-loss`` has given up."""
+    SEAL: Final = "seal:"
+    """The setting ``seal:<class>:<version>`` has a seal; see ``seals.py``."""
     EMPTY: Final = "empty-group-"
     """The setting ``empty-group-<group>`` marks a group for removal. Its value is the group that gets the
     slots, or 0 to spread them over all other groups."""

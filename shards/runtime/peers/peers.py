@@ -20,8 +20,10 @@ from quorate.router.shardmap import ShardMap
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+from quorate.shards.replica.system.node_labels import JOINING_SEALS
 from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.records import admit_record, forget_record
+from quorate.shards.replica.system.seals import decode_seals, objection_to_seals
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.bootstrap import Compatibility, Founder, Joined, Statement, encode_statement
@@ -217,13 +219,17 @@ class Peers:
             raise PeerRefused(refusal)
         if hello.node:
             return await self._admission_of_member(hello)
+        try:
+            seals = decode_seals(dict(request.labels).get(JOINING_SEALS, "{}"))
+        except (ValueError, RecursionError) as error:
+            raise ProtocolError(f"the seals of a joining node are malformed: {error}") from None
         record = admit_record(
             hello.name,
             request.client_address,
             request.peer_address,
             hello.store_id,
             request.state,
-            labels=request.labels,
+            labels=tuple((name, "" if name == JOINING_SEALS else value) for name, value in request.labels),
         )
         with trio.move_on_after(ADMIT_S):
             while True:
@@ -232,6 +238,8 @@ class Peers:
                 refusal = None if state is None else objection_to_taking_name(state, hello, connected)
                 if refusal is not None:
                     raise PeerRefused(refusal)
+                if state is not None and (objection := objection_to_seals(state, seals)):
+                    raise PeerRefused(Refusal(RefusalCode.STOP, objection))
                 code, result = await ask_system_group(self._engine.propose, self._wake, record)
                 state = self._engine.cluster
                 if code == Code.OK and state is not None:

@@ -146,6 +146,8 @@ class NodeConfig:
     """The further nodes that ``serve --processes`` runs beside this one, if it is the first."""
     stopped_machines: tuple[str, ...] = ()
     """State machines whose code the node does not run, as ``NAME`` or ``NAME@REVISION``."""
+    reseal: tuple[str, ...] = ()
+    """Versions of state machines whose edits the node accepts, as ``CLASS:VERSION``, or ``all``."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -60,6 +61,8 @@ from quorate.shards.storage.database.writer import Deposed, Writer
 
 if TYPE_CHECKING:
     from random import Random
+
+    from quorate.shards.storage.store.rocks import RocksStore
 
 LOADING: Final = "loading"
 """The role of a process whose cache has not caught up with the journal yet."""
@@ -191,6 +194,8 @@ class Roles:
         """The same, once this process has proven to be the active one."""
         self.gives_way = False
         """Whether another standby should take over first. ``precedence.py`` sets it."""
+        self.check_cache: Callable[[RocksStore], None] | None = None
+        """Raises :class:`Incompatible` if the process must not serve the cache that it has loaded."""
         self.wants_reports = False
         """The node sets it to have all reports read again before its next sync ends."""
         self.look: Look | None = None
@@ -303,6 +308,7 @@ class Roles:
                     is_old = has_failed and follower.last == look.head  # From before the outage.
                     heard_ms = now_ms() - (min(look.head_age_ms, counted_ms) if is_old else 0)
                 has_failed = False
+                await self._check_loaded()
                 is_silent = self._has_waited(asked_ms - heard_ms)
                 taken = await self._take_over() if is_silent and not (problem or follower.is_behind) else None
                 # Only now, or an error that repeats would be logged each time.
@@ -324,6 +330,16 @@ class Roles:
                 self._failed(error)
                 await self._host.sleep(RETRY_MS)
                 heard_ms, has_failed = max(heard_ms, now_ms() - counted_ms), True
+
+    async def _check_loaded(self) -> None:
+        follower = self.follower
+        is_loaded = self.role == LOADING and follower.is_whole and not follower.is_behind
+        if is_loaded and self.check_cache is not None and follower.cache is not None:
+            try:
+                self.check_cache(follower.cache.store)
+            except Incompatible:
+                await self._leave()
+                raise
 
     def _has_waited(self, silent_ms: int) -> bool:
         """Whether the journal has been silent long enough for this process to take over."""

@@ -1,0 +1,145 @@
+"""Hashes the source that a version of a user's state machine can run. This *seal* may refuse a start
+(``shards/replica/system/seals.py``), but never decides a result.
+
+A seal has a hash for each top-level name of the project that the class reaches. That hash covers the
+statements which bind or change the name. Of a library, only the imported name counts.
+
+Clusters store seals, so the same source must have the same seal in every release. That is why this file and
+``machine_syntax.py`` share no code with ``machine_checks.py``, which may learn more.
+"""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import sys
+from collections.abc import Iterator
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from pathlib import Path
+from types import ModuleType
+from typing import Final
+
+from quorate.primitives.types.machine import machine_syntax as syntax
+from quorate.primitives.types.machine.machine_syntax import Dotted
+
+_LIBRARY_FOLDERS: Final = frozenset(("dist-packages", "site-packages"))
+_READ: Final[dict[str, tuple[ModuleSpec, ast.Module]]] = {}
+"""Python imports a module once, so a later edit of its file is not what this process runs."""
+
+
+def seal_of(kind: type, module: ModuleType, tree: ast.Module) -> dict[str, str]:
+    """Returns the hashes by qualified name, and under ``""`` the name of the class's module, which was
+    compiled from ``tree``."""
+    names = [name for name, one in vars(module).items() if one is kind]
+    project = _Project(kind, module, tree)
+    waiting: list[tuple[str, Dotted]]
+    waiting = [(module.__name__, (kind.__name__ if kind.__name__ in names else names[0],))]
+    seen = set(waiting)
+    while waiting:
+        reached = set(project.visit(*waiting.pop())) - seen
+        seen |= reached
+        waiting += reached
+    return {"": module.__name__, **dict(sorted(project.hashes.items()))}
+
+
+class _Source:
+    """The top-level statements of a module, by the names that they bind or change."""
+
+    def __init__(self, tree: ast.Module, package: str, machines: set[str]) -> None:
+        self.package: Final = package
+        self.statements: Final[dict[str, list[ast.stmt]]] = {}
+        body = syntax.essence(tree, machines)
+        functions = {one.name: one for one in body if isinstance(one, ast.FunctionDef)}
+        modules = syntax.bound(one for one in body if isinstance(one, ast.Import))
+        for one in body:
+            for name in syntax.bound([one]) | syntax.changed(one, functions, modules):
+                self.statements.setdefault(name, []).append(one)
+        self.stars: Final = [
+            target[:-1]
+            for one in self.statements.pop("*", [])
+            for name, target in syntax.imported(one, package)
+            if name == "*"
+        ]
+
+
+class _Project:
+    """Follows names through the modules of a class's project, and collects their hashes."""
+
+    def __init__(self, kind: type, module: ModuleType, tree: ast.Module) -> None:
+        self.hashes: Final[dict[str, str]] = {}
+        self._kind: Final = kind
+        self._sources: Final[dict[str, _Source | None]] = {}
+        self._add(module.__name__, tree, module.__spec__.parent if module.__spec__ else "")
+
+    def visit(self, module: str, dotted: Dotted) -> Iterator[tuple[str, Dotted]]:
+        """Hashes the first name of ``dotted`` in ``module``. Yields the names that it leads to."""
+        source = self._source(module)
+        if source is None:
+            return
+        if not dotted:  # The module itself is a value, as in getattr(rules, name).
+            yield from ((module, (name,)) for name in source.statements)
+            return
+        name, rest = dotted[0], dotted[1:]
+        statements = source.statements.get(name, [])
+        targets = [(*star, name) for star in source.stars if _offers(".".join(star), name)]
+        forms = []
+        for one in statements:
+            imported = list(syntax.imported(one, source.package))
+            if not isinstance(one, (ast.ClassDef, ast.FunctionDef)):
+                targets += [target for alias, target in imported if alias == name]
+            if not isinstance(one, (ast.Import, ast.ImportFrom)):
+                forms.append(syntax.form(one))
+                for used, is_global in syntax.used(one):
+                    if is_global:
+                        yield module, used
+                    yield from ((to[0], to[1:] + used[1:]) for alias, to in imported if alias == used[0])
+        own = (*module.split("."), name)
+        if source.package == module and self._source(".".join(own)) is not None:
+            # After `from .tax import tax`, the package's name stands for the function as well as the module.
+            inner = [one for one in targets if one[: len(own)] == own]
+            yield from ((".".join(own), one[len(own) :] + rest) for one in inner)
+            if rest or not inner:
+                yield ".".join(own), rest
+            targets = [one for one in targets if one not in inner]
+        yield from ((one[0], one[1:] + rest) for one in targets)
+        forms += dict.fromkeys(".".join(one) for one in targets)
+        if forms:
+            self.hashes[".".join(own)] = hashlib.sha256("\n".join(forms).encode()).hexdigest()[:12]
+
+    def _source(self, module: str) -> _Source | None:
+        if module not in self._sources:
+            self._sources[module] = None
+            if (spec := _project_spec(module, self._kind.__module__)) is not None:
+                self._add(module, _tree(spec), spec.parent)
+        return self._sources[module]
+
+    def _add(self, module: str, tree: ast.Module, package: str | None) -> None:
+        machines = {one.__name__ for one in self._kind.__mro__ if one.__module__ == module}
+        self._sources[module] = _Source(tree, package or "", machines)
+
+
+def _offers(module: str, name: str) -> bool:
+    """Whether ``from module import *`` has bound ``name``."""
+    loaded = getattr(sys.modules.get(module), "__dict__", {})
+    return name in loaded.get("__all__", () if name.startswith("_") else loaded)
+
+
+def _project_spec(module: str, user: str) -> ModuleSpec | None:
+    """Finds a module, if it belongs to the project of the module ``user`` and not to a library."""
+    first = module.partition(".")[0]
+    if first in sys.stdlib_module_names or first in ("", "__main__", "quorate"):
+        return None
+    spec = getattr(sys.modules[module], "__spec__", None) if module in sys.modules else find_spec(module)
+    if spec is None or first == user.partition(".")[0]:
+        return spec
+    places = [spec.origin] if spec.origin else spec.submodule_search_locations or []
+    return spec if any(_LIBRARY_FOLDERS.isdisjoint(Path(one).parts) for one in places) else None
+
+
+def _tree(spec: ModuleSpec) -> ast.Module:
+    if spec.name not in _READ or _READ[spec.name][0] is not spec:
+        path = Path(spec.origin or "")
+        has_source = path.suffix == ".py" and path.is_file()
+        _READ[spec.name] = spec, ast.parse(path.read_bytes() if has_source else b"", str(path))
+    return _READ[spec.name][1]

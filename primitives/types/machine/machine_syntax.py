@@ -1,0 +1,174 @@
+"""Reads syntax trees for ``machine_seals.py``. No result may differ between Python versions or releases."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from copy import deepcopy
+from itertools import groupby
+from typing import Final
+
+Dotted = tuple[str, ...]
+"""A name with its attributes, such as ``("rules", "LIMIT")``."""
+
+_FUNCTIONS: Final = (ast.AsyncFunctionDef, ast.FunctionDef, ast.Lambda)
+_COMPREHENSIONS: Final = (ast.DictComp, ast.GeneratorExp, ast.ListComp, ast.SetComp)
+_NEVER: Final = re.compile(r"__name__ == '__main__'|'__main__' == __name__|(\w+\.)?TYPE_CHECKING")
+_KINDS_OF_FIELD: Final = re.compile(r"\b(?:ClassVar|InitVar|KW_ONLY)\b")
+
+
+def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
+    """Returns a module's statements without docstrings, annotations, and blocks that no node runs. In a class
+    an annotation may declare a field, so its name stays, except in the classes ``machines``."""
+    tree = deepcopy(tree)
+    waiting: list[ast.AST] = [tree]
+    while waiting:
+        node = waiting.pop()
+        has_fields = False
+        if isinstance(node, ast.ClassDef) and node.name not in machines:
+            has_fields = bool(node.bases or node.decorator_list or node.keywords)
+        for field, value in ast.iter_fields(node):
+            if field in ("returns", "type_params") or (field == "annotation" and isinstance(node, ast.arg)):
+                setattr(node, field, None)
+            elif field in ("body", "finalbody", "orelse") and isinstance(value, list):
+                setattr(node, field, list(_effective(value, has_fields=has_fields)))
+        waiting += ast.iter_child_nodes(node)
+    return tree.body
+
+
+def _effective(body: list[ast.stmt], *, has_fields: bool) -> Iterator[ast.stmt]:
+    for one in body:
+        match one:
+            case ast.Pass() | ast.Expr(value=ast.Constant()):
+                pass
+            case ast.If() if _NEVER.fullmatch(ast.unparse(one.test)):
+                yield from _effective(one.orelse, has_fields=has_fields)
+            case ast.AnnAssign() if has_fields:
+                one.annotation = ast.Constant(" ".join(_KINDS_OF_FIELD.findall(ast.unparse(one.annotation))))
+                yield one
+            case ast.AnnAssign():
+                if one.value is not None:
+                    yield ast.Assign([one.target], one.value)
+            case _:
+                yield one
+
+
+def form(node: object) -> str:
+    """Writes a tree without positions, and without the empty fields that a new Python may add."""
+    if isinstance(node, list):
+        return f"[{','.join(map(form, node))}]"
+    if isinstance(node, (ast.Constant, ast.MatchSingleton)):
+        return ascii(node.value)
+    if isinstance(node, ast.JoinedStr):  # Pythons split the text of an f-string differently.
+        parts: list[object] = []
+        values = [one.value if isinstance(one, ast.Constant) else one for one in node.values]
+        for is_text, run in groupby(filter(None, values), lambda one: isinstance(one, str)):
+            items = list(run)
+            parts += ["".join(map(str, items))] if is_text else items
+        return form(parts[0]) if len(parts) == 1 else form(parts or "")
+    if isinstance(node, ast.AST):
+        fields = sorted(f"{name}={form(one)}" for name, one in ast.iter_fields(node) if one)
+        return f"{type(node).__name__}({','.join(fields)})"
+    return ascii(node)
+
+
+def _in_scope(nodes: Iterable[ast.AST]) -> Iterator[ast.AST]:
+    """Yields these nodes and their parts, without the insides of functions and classes."""
+    for node in nodes:
+        yield node
+        if isinstance(node, ast.comprehension):
+            yield from _in_scope([node.iter, *node.ifs])
+        elif not isinstance(node, (ast.ClassDef, *_FUNCTIONS)):
+            yield from _in_scope(ast.iter_child_nodes(node))
+
+
+def bound(nodes: Iterable[ast.AST]) -> set[str]:
+    """Returns the names that these nodes bind in their own scope."""
+    names = set()
+    for node in _in_scope(nodes):
+        if isinstance(node, ast.alias):
+            names.add(node.asname or node.name.partition(".")[0])
+        elif isinstance(node, ast.Name) and not isinstance(node.ctx, ast.Load):
+            names.add(node.id)
+        elif isinstance(node, ast.arg):
+            names.add(node.arg)
+        elif isinstance(name := getattr(node, "name", getattr(node, "rest", None)), str):
+            names.add(name)
+    return names
+
+
+def changed(statement: ast.stmt, functions: Mapping[str, ast.FunctionDef], modules: set[str]) -> set[str]:
+    """Returns the names whose values a top-level statement may change, as ``RATES.update(…)`` does. That
+    includes what the module's ``functions`` change when it calls them, or decorates with them."""
+    nodes = list(_in_scope([statement]))
+    names = _changed_by(nodes, modules)
+    for call in _calls(nodes):
+        function = functions.get(_root(call))
+        if function is not None:
+            inside = list(ast.walk(function))
+            shared = {name[0] for name, is_global in used(function) if is_global}
+            names |= _changed_by(inside, modules) & shared
+            names.update(name for one in inside if isinstance(one, ast.Global) for name in one.names)
+    for node in nodes:
+        match node:
+            case ast.Expr(ast.Call(ast.Name(name), arguments)) if name in functions or name == "setattr":
+                names.update(one.id for one in arguments if isinstance(one, ast.Name))
+    return names - {""}
+
+
+def _changed_by(nodes: list[ast.AST], modules: set[str]) -> set[str]:
+    parts = (one for one in nodes if isinstance(one, (ast.Attribute, ast.Subscript)))
+    receivers = {_root(one) for one in _calls(nodes) if isinstance(getattr(one, "func", one), ast.Attribute)}
+    return {_root(one) for one in parts if not isinstance(one.ctx, ast.Load)} | (receivers - modules)
+
+
+def _calls(nodes: list[ast.AST]) -> Iterator[ast.expr]:
+    """Yields the decorators, and the calls that are made only for their effect."""
+    for node in nodes:
+        yield from getattr(node, "decorator_list", ())
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Call):
+            yield node.value
+
+
+def _root(node: ast.expr) -> str:
+    while isinstance(node, (ast.Attribute, ast.Call, ast.Subscript)):
+        node = node.func if isinstance(node, ast.Call) else node.value
+    return node.id if isinstance(node, ast.Name) else ""
+
+
+def used(node: ast.AST, local: frozenset[str] = frozenset()) -> Iterator[tuple[Dotted, bool]]:
+    """Yields each name that a node reads, and whether it may be one of the module."""
+    if name := _dotted(node):
+        yield name, name[0] not in local
+        return
+    inner, inside = local, list[ast.AST]()
+    if isinstance(node, _FUNCTIONS):
+        inside += [node.body] if isinstance(node, ast.Lambda) else node.body
+        shared = {name for one in _in_scope(inside) if isinstance(one, ast.Global) for name in one.names}
+        inner = (local | bound([node.args, *inside])) - shared
+    elif isinstance(node, _COMPREHENSIONS):
+        yield from used(node.generators[0].iter, local)
+        local |= bound(one.target for one in node.generators)
+    for part in ast.iter_child_nodes(node):
+        yield from used(part, inner if part in inside else local)
+
+
+def _dotted(node: ast.AST) -> Dotted:
+    if isinstance(node, ast.Attribute) and (left := _dotted(node.value)):
+        return (*left, node.attr)
+    return (node.id,) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load) else ()
+
+
+def imported(statement: ast.stmt, package: str) -> Iterator[tuple[str, Dotted]]:
+    """Yields each name that an import within the statement binds, and what it stands for."""
+    for node in ast.walk(statement):
+        if isinstance(node, ast.Import):
+            for one in node.names:
+                parts = tuple(one.name.split("."))
+                yield (one.asname, parts) if one.asname else (parts[0], parts[:1])
+        elif isinstance(node, ast.ImportFrom):
+            above = package.split(".")[: package.count(".") + 2 - node.level] if node.level else []
+            module = node.module.split(".") if node.module else []
+            for one in node.names:
+                yield one.asname or one.name, (*above, *module, one.name)

@@ -1,0 +1,151 @@
+"""Keeps a node from running an edited version of a user's state machine.
+
+Group 0 has a setting such as ``seal:Orders:1`` for each deployed version, so backups and PostgreSQL have it
+too. Its value is the seal from ``machine_seals.py``, which is empty for a class without ``version=``.
+
+Leaders accept a call only if every member's label names its version. A node adds a version with ``version=``
+to its label only if the stored seal is its own, or in the record that stores its own. So a version that is in
+a label but has no seal lacks the keyword, as all do that older releases have deployed.
+
+A node checks the seals before it replays its log, and again when it has caught up with group 0. After that it
+ignores them, so that ``--reseal`` can go from node to node. A new node's label counts from its admission on,
+so the member that admits it checks first.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Final
+
+from quorate.shards.replica.system.node_labels import JOINING_SEALS, machines_of_all
+from quorate.shards.replica.system.records import setting_record
+from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
+
+ALL: Final = "all"
+"""``--reseal all`` accepts every edit."""
+_NAMED_MAX: Final = 5
+_SENT_BYTES_MAX: Final = 48 * 1024
+
+Seals = dict[str, dict[str, str]]
+"""Seals by class and version, as in ``Orders:1``."""
+
+
+@dataclass(frozen=True, slots=True)
+class OwnSeals:
+    """The seals of the classes that a process has loaded."""
+
+    seals: Seals
+    resealed: list[str]
+    """The versions whose edits the operator accepts."""
+
+
+NO_SEALS: Final = OwnSeals({}, [])
+
+
+def deployed_seals(state: ClusterState) -> Seals:
+    """Returns the seals that bind the cluster's nodes. A version is free again once all nodes have gone back
+    to earlier ones, which they refuse to do while a state machine runs it."""
+    members = [one for one in state.members.values() if JOINING_SEALS not in dict(one.labels)]
+    hosted = [machines_of_all([one]) for one in members if one.state != NodeState.LOST]
+    seals: Seals = {}
+    for machines in hosted:
+        seals.update({f"{name}:{one}": {} for name, versions in machines.items() for one in versions})
+    for setting, seal in state.settings.items():
+        if setting.startswith(Setting.SEAL):
+            key = setting.removeprefix(Setting.SEAL)
+            name, _, version = key.rpartition(":")
+            if not (hosted and all(name in one and max(one[name]) < int(version) for one in hosted)):
+                seals[key] = seal
+    return seals
+
+
+def seals_to_store(state: ClusterState, own: OwnSeals) -> Seals:
+    """Returns the seals of ``own`` that group 0 lacks, or that replace others."""
+    deployed = deployed_seals(state)
+    return {
+        key: seal
+        for key, seal in own.seals.items()
+        if key not in deployed or Setting.SEAL + key not in state.settings or changed(deployed[key], seal)
+    }
+
+
+def records_keeping_seals(state: ClusterState, own: OwnSeals = NO_SEALS) -> list[bytes]:
+    """Returns the records that keep the deployed seals when a restore or recovery drops the members' labels,
+    and that store the edits which ``own`` accepts."""
+    seals = deployed_seals(state) | {key: own.seals[key] for key in own.resealed}
+    settings = dict.fromkeys(name for name in state.settings if name.startswith(Setting.SEAL))
+    settings.update({Setting.SEAL + key: seal for key, seal in seals.items()})
+    return [setting_record(name, seal) for name, seal in settings.items() if state.settings.get(name) != seal]
+
+
+def objection_to_seals(state: ClusterState, own: OwnSeals) -> str:
+    """Returns why a process must not run its classes in this cluster; empty if it may."""
+    deployed = deployed_seals(state)
+    edited = [key for key, seal in own.seals.items() if changed(deployed.get(key, seal), seal)]
+    refused = [key for key in edited if key not in own.resealed]
+    if not refused:
+        return ""
+    old, new = deployed[refused[0]], own.seals[refused[0]]
+    name, _, version = refused[0].rpartition(":")
+    start = f"version {version} of {name} is deployed"
+    last = max(int(key.rpartition(":")[2]) for key in deployed if key.rpartition(":")[0] == name)
+    derive = f"derive a class with version={last + 1}"
+    flags = " ".join(f"--reseal {key}" for key in refused)
+    if not old:
+        return (
+            f"{start} without version=, and the keyword changes how rows behave: remove it, and {derive}. "
+            f"If that version never ran, accept the keyword with {flags}"
+        )
+    if not new:
+        return f"{start} with version={version}, which decides how rows behave: put the keyword back"
+    names = changed(old, new)
+    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
+    return (
+        f"{start}, but {', '.join(names[:_NAMED_MAX])}{more} {'has' if len(names) == 1 else 'have'} changed: "
+        f"undo the edit, and {derive} for it. If the edit changes no row and no result, or that version "
+        f"never ran, accept it with {flags}"
+    )
+
+
+def changed(old: dict[str, str], new: dict[str, str]) -> list[str]:
+    """Returns the names in which two seals differ. The class's own module may have been renamed. A module
+    that only one seal has is installed as a library on the other host, unless its import differs too."""
+    if not (old and new):
+        return sorted(old or new)
+    before, after = _by_module(old), _by_module(new)
+    return sorted(
+        f"{module or new['']}.{name}"
+        for module in set(before) & set(after)
+        for name in set(before[module]) | set(after[module])
+        if before[module].get(name) != after[module].get(name)
+    )
+
+
+def _by_module(seal: dict[str, str]) -> dict[str, dict[str, str]]:
+    found: dict[str, dict[str, str]] = {}
+    for qualified, digest in seal.items():
+        module, _, name = qualified.rpartition(".")
+        if qualified:
+            found.setdefault("" if module == seal[""] else module, {})[name] = digest
+    return found
+
+
+def encode_seals(own: OwnSeals) -> str:
+    """Encodes the seals that a member must check before it admits the node. If they do not fit into
+    the request, only the node checks them, before it gets replicas."""
+    checked = {key: seal for key, seal in own.seals.items() if key not in own.resealed}
+    text = json.dumps(checked, separators=(",", ":"))
+    return text if len(text) <= _SENT_BYTES_MAX else "{}"
+
+
+def decode_seals(text: str) -> OwnSeals:
+    """Decodes the result of :func:`encode_seals`. Raises ValueError."""
+    seals: object = json.loads(text)
+    if not isinstance(seals, dict) or not all(_is_seal(one) for one in seals.values()):
+        raise ValueError("expected seals by version")
+    return OwnSeals(seals, [])
+
+
+def _is_seal(one: object) -> bool:
+    return isinstance(one, dict) and (not one or "" in one) and all(type(x) is str for x in one.values())

@@ -1,0 +1,206 @@
+"""A seal changes with the source that a version can run, and with nothing else."""
+
+import importlib
+import sys
+
+import pytest
+
+from quorate.primitives.types.machine.machine_loading import CLASSES, NEW_FEATURES, SEALS, load
+from quorate.shards.replica.system.seals import changed
+
+MAIN = """
+import dataclasses, enum
+from math import floor
+import quorate
+import sealed.rules
+from sealed_space import far
+from . import tax
+from .near import near
+from .stars import *
+
+LIMIT = 3
+RATES = {"a": 1.5}
+RATES["b"] = 2
+RATES.update(c=3)
+STEPS = []
+
+def step(function):
+    STEPS.append(function)
+
+@step
+def first():
+    return "step"
+
+class Colour(enum.Enum):
+    RED = "red"
+
+@dataclasses.dataclass
+class Order:
+    who: str
+
+def helper(a, /, *rest, b=None, **more):
+    total = [one for one in rest if one is not ...]
+    match a:
+        case {"k": [0, *_]} | None | False:
+            return f"é{a!r:>{b}} {{x}}" "y" f"{total=}{b:}{b:.2f}", b"z", lambda: -0.0
+
+class Base:
+    SIZE = 7
+
+class Sealed(Base, quorate.StateMachine, version=1):
+    rows = quorate.StateTable()
+
+    @quorate.command
+    def place(self, who):
+        from .late import late
+        found = round(floor(LIMIT)), RATES, STEPS, Colour.RED, Order(who), helper(1)
+        return found, sealed.rules.rule(), near(), starred(), late(), tax(), far.FAR
+# end
+"""
+FILES = {
+    "sealed/__init__.py": "from .tax import tax\n",
+    "sealed/main.py": MAIN,
+    "sealed/rules.py": "def rule(): return 11\ndef unused(): return 12\n",
+    "sealed/near.py": "def near(): return 13\ndef other(): return 14\n",
+    "sealed/stars.py": "def starred(): return 15\n",
+    "sealed/late.py": "def late(): return 16\n",
+    "sealed/tax.py": "def tax(): return 17\ndef spare(): return 18\n",
+    "sealed_space/far.py": "FAR = 19\n",
+}
+LATER = "class Sealed2(Sealed, version=2):\n    def from_1(self): ...\n"
+
+
+def forget():
+    for name in [name for name in sys.modules if name.startswith("sealed")]:
+        del sys.modules[name]
+    for known in (CLASSES, NEW_FEATURES, SEALS):
+        for version in (1, 2):
+            known.pop(("Sealed", version), None)
+
+
+@pytest.fixture
+def seal(tmp_path_factory, monkeypatch):
+    """Loads the project from a new directory, after an edit."""
+
+    def loaded(old="", new="", files=FILES, module="sealed.main"):
+        assert any(old in text for text in files.values())
+        forget()
+        folder = tmp_path_factory.mktemp("project")
+        for name, text in files.items():
+            (folder / name).parent.mkdir(exist_ok=True)
+            (folder / name).write_bytes(text.replace(old, new).encode())
+        monkeypatch.syspath_prepend(folder)
+        load(module)
+        return SEALS["Sealed", 1]
+
+    yield loaded
+    forget()
+
+
+def test_seals_are_the_same_in_every_release_and_on_every_python(seal):
+    """Clusters store them. If this fails, nodes would refuse to start after an upgrade."""
+    assert seal() == {
+        "": "sealed.main",
+        "sealed.late.late": "b70e21b2a3d0",
+        "sealed.main.Base": "073b313344a9",
+        "sealed.main.Colour": "812bd8ed3912",
+        "sealed.main.LIMIT": "2de4639e19af",
+        "sealed.main.Order": "8c845aa7332a",
+        "sealed.main.RATES": "2a00b4060cc4",
+        "sealed.main.STEPS": "cf4c7c1d0d7c",
+        "sealed.main.Sealed": "53def75c5538",
+        "sealed.main.dataclasses": "167581daced7",
+        "sealed.main.enum": "f3ebea48a05f",
+        "sealed.main.far": "83903da4de9a",
+        "sealed.main.floor": "437992c01811",
+        "sealed.main.helper": "89461370298c",
+        "sealed.main.near": "ed3c254a8ec8",
+        "sealed.main.quorate": "52a4a0939587",
+        "sealed.main.sealed": "c9d0036bed67",
+        "sealed.main.starred": "0db11b5a4c59",
+        "sealed.main.step": "637faeef70fb",
+        "sealed.main.tax": "7d96438dda4f",
+        "sealed.near.near": "56abc062065e",
+        "sealed.rules.rule": "975f7bf6e159",
+        "sealed.stars.starred": "7a816daa38b7",
+        "sealed.tax.tax": "349d0f3cafb1",
+        "sealed_space.far.FAR": "7ba76772cfbb",
+    }
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("# end", LATER),
+        ("# end", "def total(): ...\ndef one(): ...\nwho = 1"),
+        ("# end", "if __name__ == '__main__':\n    LIMIT = 4\n    RATES.clear()"),
+        ("# end", "from typing import TYPE_CHECKING\nif TYPE_CHECKING:\n    from other import Order"),
+        ("# end", "@dataclasses.dataclass\nclass Other: ...\n__all__ = ['Sealed']\nLatest = Sealed"),
+        ("# end", "import sealed.near, quorate.testing\nfrom string import *"),
+        ("import dataclasses, enum", "import enum, json\nimport dataclasses"),
+        ("import floor", "import ceil, floor"),
+        ("from .near", "from sealed.near"),
+        ("from .tax import tax", "from . import rules\nfrom .tax import tax"),
+        ("LIMIT = 3", "LIMIT: int = (\n    0x3  # a comment\n)"),
+        ("SIZE = 7", "SIZE: int = 7"),
+        ("rows =", "rows: quorate.StateTable ="),
+        ("found =", "found: tuple ="),
+        ("who: str", "who: str | None"),
+        ("(self, who):", "(self, who: str) -> tuple:\n        'A docstring.'"),
+        ('"red"', "u'r' 'ed'"),
+        ("\n", "\r\n"),
+        ("return 12", "return 0"),
+        ("return 18", "return 0"),
+    ],
+)
+def test_an_edit_that_a_version_cannot_run_keeps_its_seal(seal, old, new):
+    assert seal() == seal(old, new)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "name"),
+    [
+        ("LIMIT = 3", "LIMIT = 3.0", "sealed.main.LIMIT"),
+        ("# end", "if True:\n    LIMIT += 1", "sealed.main.LIMIT"),
+        ('"b"] = 2', '"b"] = 0', "sealed.main.RATES"),
+        ("c=3", "c=4", "sealed.main.RATES"),
+        ('"step"', '"other"', "sealed.main.STEPS"),
+        ('"red"', '"rot"', "sealed.main.Colour"),
+        ("who: str", "who: str\n    express: bool", "sealed.main.Order"),
+        ("who: str", "who: dataclasses.InitVar[str]", "sealed.main.Order"),
+        ("b=None", "b=0", "sealed.main.helper"),
+        ("| None | False", "| None | None", "sealed.main.helper"),
+        (".2f", ".3f", "sealed.main.helper"),
+        ("SIZE = 7", "SIZE = 8", "sealed.main.Base"),
+        ("# end", "Sealed.SIZE = 8", "sealed.main.Sealed"),
+        ("# end", "def round(x): ...", "sealed.main.round"),
+        ("import floor", "import ceil as floor", "sealed.main.floor"),
+        ("import near", "import other as near", "sealed.main.near"),
+        ("return 11", "return 0", "sealed.rules.rule"),
+        ("return 13", "return 0", "sealed.near.near"),
+        ("return 15", "return 0", "sealed.stars.starred"),
+        ("return 16", "return 0", "sealed.late.late"),
+        ("return 17", "return 0", "sealed.tax.tax"),
+        ("FAR = 19", "FAR = 0", "sealed_space.far.FAR"),
+    ],
+)
+def test_an_edit_that_a_version_can_run_is_named(seal, old, new, name):
+    assert name in changed(seal(), seal(old, new))
+
+
+def test_a_version_that_moves_to_an_imported_module_is_hosted_with_its_seal(seal):
+    files = FILES | {"sealed/old.py": MAIN, "sealed/main.py": f"from .old import Sealed\n{LATER}"}
+    assert not changed(seal(), seal(files=files))
+    assert {("Sealed", 1), ("Sealed", 2)} <= CLASSES.keys()
+    assert "sealed.old.LIMIT" in SEALS["Sealed", 2]
+
+
+def test_a_seal_describes_the_modules_that_the_process_has_imported(seal):
+    before, rules = seal(), sys.modules["sealed.rules"]
+    with open(rules.__file__, "w") as file:
+        file.write("def rule(): ...")
+    load("sealed.main")
+    assert SEALS["Sealed", 1] == before
+    importlib.reload(rules)
+    load("sealed.main")
+    assert changed(before, SEALS["Sealed", 1]) == ["sealed.rules.rule"]
