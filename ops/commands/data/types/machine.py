@@ -13,7 +13,7 @@ from typing import Annotated, Final
 
 import trio
 
-from quorate.ops.cli.arguments import Flag, PrimitiveName, ValueArgument
+from quorate.ops.cli.arguments import Flag, PrimitiveName, ValueArgument, Whole
 from quorate.ops.cli.common import NAMING, Naming, connected, reach, reading
 from quorate.ops.cli.exits import DONE, FAILED, NOT_FOUND, UNKNOWN, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import Answer, Column, Row, Rows, answer_with, write_rows
@@ -33,7 +33,7 @@ commands: Final = Commands(Machine, opening=(_KIND,))
 app: Final = commands.app
 
 MethodArgument = Annotated[ValueArgument, Parameter(metavar="ARGUMENT")]
-CallId = Annotated[int, Parameter(metavar="ID")]
+CallId = Annotated[Whole, Parameter(metavar="ID")]
 
 
 @commands.create
