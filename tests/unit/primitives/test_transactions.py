@@ -424,7 +424,9 @@ REFUSED = {
     "it tries two commands": "Tree.put",
     "it takes ids from a stock": "IdGenerator.next",
     "it may end several terms": "Election.resign",
-    "it runs a class of yours": "Machine.ask Machine.call",
+    "it runs a class of yours": (
+        "Machine.ask Machine.call Machine.drop Machine.retry Machine.upgrade Machine.version"
+    ),
     "it concerns several locks": "Locks.acquire Locks.try_acquire HeldLocks.release",
     "it removes the name": "delete",
     "a transaction creates its": "exists",

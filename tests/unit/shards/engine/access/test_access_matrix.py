@@ -280,7 +280,7 @@ def test_each_call_of_a_transaction_needs_its_own_right(
         primitive = (users.primitives if group == GROUP else users.far)[type_]
         kind = PartKind.QUERY if is_query else PartKind.COMMAND
         last = Part(primitive.revision, type_, op, kind, WRONG, b"")
-        body = encode_parts([last._replace(kind=PartKind.QUERY), last])
+        body = encode_parts([last._replace(kind=PartKind.QUERY, op=1), last])
         asked = users.next(CATALOG_ID, Type.CATALOG, *WITH_CALLS[form], body, slot=primitive.slot)
         [answer] = users.ask([encode_command(asked)])
         refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
