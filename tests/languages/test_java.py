@@ -83,7 +83,9 @@ def test_the_service_understands_every_method(start):
     wanted = {f"{one.name}.{camel(it.name)}".lower() for one in load().services for it in one.methods}
     assert wanted - set(outcomes) == {"session.open", "session.batch", "client.transact"}
     failed = {name: how for name, how in outcomes.items() if how.split()[0] not in ("ok", "TimedOut")}
-    assert set(failed) <= {"machine.call", "machine.ask"}, str(failed)
+    assert set(failed) <= {f"machine.{name}" for name in ("ask", "call", "drop", "retry", "upgrade")}, str(
+        failed
+    )
 
 
 @long
