@@ -4,7 +4,8 @@
 
 The log has passed and failed checks of revisions, for each type and each role of its slot. Three transactions
 across groups have prepared a check and a write with a ttl. One is finished, one has a decision row and a
-reservation, and one has only a reservation.
+reservation, and one has only a reservation. A state machine has two sealed versions, rows that were changed
+in place, and failed timers, of which one was retried and one dropped.
 """
 
 from __future__ import annotations
@@ -18,13 +19,68 @@ from pathlib import Path
 
 import trio
 
-from quorate import Client, ConditionFailed, Counter, Map, connect, step
+from quorate import Client, ConditionFailed, Counter, Map, blocking, connect, step
 from tests.compat.state_of_level_14 import serving
 from tests.helpers.checked_entries import KINDS, ROLES, CheckedEntry
 from tests.helpers.slot_order import names_in_slot_order
 from tests.helpers.unfinished_attempts import begin_steps
+from tests.helpers.waiting import wait_until
 
 TTL_S = 86_400
+MODULE = """
+import quorate
+
+CENTS = 100
+
+class Till(quorate.StateMachine, version=1):
+    bills = quorate.StateTable()
+
+    @quorate.command
+    def open(self, guest):
+        self.bills[guest] = {"sum": 5, "timer": self.after(0, self.tip, guest)}
+
+    @quorate.command
+    def cancel_tip(self, guest):
+        self.cancel(self.bills[guest]["timer"])
+
+    def tip(self, guest):
+        self.bills[guest]["tips"].append(1)  # It fails until version 2.
+
+class Cents(Till, version=2):
+    def from_1(self):
+        for bill in self.bills.values():
+            bill.update(sum=CENTS * bill["sum"], tips=[])
+
+    @quorate.query
+    def show(self):
+        return {guest: bill["sum"] + sum(bill["tips"]) for guest, bill in self.bills.items()}
+"""
+"""The archive has its seals, so it cannot change."""
+
+
+def fill_machine(url: str) -> None:
+    with blocking.connect(url) as client:
+        for guest in ("retried", "dropped", "kept", "cancelled"):
+            client.machine("till", kind="Till").call("open", guest)
+        till = client.machine("till", kind="Till:2")
+        wait_until(lambda: len(list(till.failed())) == 4)
+        retried, dropped, *_ = till.failed()
+        assert (till.upgrade(), till.retry(retried.id), till.drop(dropped.id)) == (2, True, True)
+
+
+def check_machine(url: str) -> None:
+    """Checks what :func:`fill_machine` has left."""
+    with blocking.connect(url) as client:
+        till = client.machine("till", kind="Till:2")
+        assert till.ask("show") == {"retried": 501, "dropped": 500, "kept": 500, "cancelled": 500}
+        assert [(one.method, *one.arguments) for one in till.failed()] == [
+            ("tip", "kept"),
+            ("tip", "cancelled"),
+        ]
+        till.call("cancel_tip", "cancelled")
+        (kept,) = till.failed()
+        assert till.retry(kept.id)
+        assert till.ask("show")["kept"] == 501
 
 
 async def _pair(client: Client) -> tuple[Map, Counter]:
@@ -70,6 +126,7 @@ async def check(url: str) -> None:
 
 
 if __name__ == "__main__":
-    with serving(Path(sys.argv[1])) as served:
+    with serving(Path(sys.argv[1]), module=MODULE) as served:
+        fill_machine(served)
         trio.run(fill, served)
     os.kill(os.getpid(), signal.SIGKILL)

@@ -166,7 +166,19 @@ def test_a_store_of_level_14_opens_and_its_export_names_the_damaged_tables(tmp_p
 
 
 @pytest.mark.slow
-def test_a_store_of_level_15_replays_its_checks_and_counts_a_ttl_from_the_commit(tmp_path: Path) -> None:
+def test_a_store_of_level_15_opens_with_its_checks_ttls_and_failed_timers(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_15.tar.xz", tmp_path)
-    with state_of_level_14.serving(tmp_path / "data") as url:
+    with state_of_level_14.serving(tmp_path / "data", module=state_of_level_15.MODULE) as url:
         trio.run(state_of_level_15.check, url)
+        state_of_level_15.check_machine(url)
+
+
+@pytest.mark.slow
+def test_a_store_of_level_15_refuses_an_edited_state_machine(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_15.tar.xz", tmp_path)
+    edited = state_of_level_15.MODULE.replace("CENTS = 100", "CENTS = 10")
+    with (
+        pytest.raises(RuntimeError, match=r"version 2 of Till is deployed, but tills\.CENTS has changed"),
+        state_of_level_14.serving(tmp_path / "data", module=edited),
+    ):
+        pass
