@@ -1,6 +1,7 @@
 """A node with an edited version of a state machine stops before it does harm."""
 
 import subprocess
+import sys
 from contextlib import ExitStack
 
 import pytest
@@ -10,7 +11,7 @@ from quorate.bench.harness.launcher import COMMAND
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.harness.ports import PEER_PORTS
 from tests.compat.former import VERSIONS, take_former_release
-from tests.helpers.devprocess import environment, free_port
+from tests.helpers.devprocess import Dev, environment, free_port
 from tests.helpers.nodeprocess import refused
 from tests.helpers.sealed import EDITED, ORDERS, PLAIN, REFUSAL, REWORDED, SECOND
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -168,3 +169,31 @@ def test_a_class_of_release_1_1_runs_beside_it_and_cannot_get_the_keyword(hosts,
             orders.call("add")
         wait_until(lambda: hosts.run(PLAIN, "cluster", "upgrade", host=2).returncode == 0)
         assert orders.call("add") == 11
+
+
+def test_dev_accepts_every_edit(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for count, source in enumerate((PLAIN, ORDERS, REWORDED), start=1):
+        (tmp_path / "orders.py").write_text(source)
+        with Dev("--data", "data", "--machine", "orders") as dev:
+            dev.wait_until_ready()
+            with quorate.blocking.connect(dev.url) as client:
+                assert client.machine("shop", kind="Orders").call("add") == count
+
+
+def test_an_embedded_node_accepts_an_edit_only_with_reseal(tmp_path):
+    program = """
+import sys, quorate.blocking
+with quorate.blocking.embedded("data", machines=["orders"], reseal=sys.argv[1:]) as client:
+    print(client.machine("shop", kind="Orders").call("add"))
+"""
+
+    def run(source, *reseal):
+        (tmp_path / "orders.py").write_text(source)
+        words = sys.executable, "-c", program, *reseal
+        return subprocess.run(words, cwd=tmp_path, env=environment(), capture_output=True, check=False)
+
+    assert run(ORDERS).stdout == b"1\n"
+    assert f"StartError: {REFUSAL}".encode() in run(REWORDED).stderr
+    assert run(REWORDED, "Orders:1").stdout == b"2\n"
+    assert run(REWORDED).stdout == b"3\n"
