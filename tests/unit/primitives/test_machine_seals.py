@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from quorate.primitives.types.machine.machine_loading import CLASSES, NEW_FEATURES, SEALS, load
+from quorate.primitives.types.machine.machine_loading import CLASSES, NEW_FEATURES, SEALS, BadMachine, load
 from quorate.shards.replica.system.seals import changed
 
 MAIN = """
@@ -188,11 +188,10 @@ def test_an_edit_that_a_version_can_run_is_named(seal, old, new, name):
     assert name in changed(seal(), seal(old, new))
 
 
-def test_a_version_that_moves_to_an_imported_module_is_hosted_with_its_seal(seal):
+def test_a_version_must_stay_in_the_module_of_the_previous_one(seal):
     files = FILES | {"sealed/old.py": MAIN, "sealed/main.py": f"from .old import Sealed\n{LATER}"}
-    assert not changed(seal(), seal(files=files))
-    assert {("Sealed", 1), ("Sealed", 2)} <= CLASSES.keys()
-    assert "sealed.old.LIMIT" in SEALS["Sealed", 2]
+    with pytest.raises(BadMachine, match=r"previous version is in sealed\.old: move it"):
+        seal(files=files)
 
 
 def test_a_seal_describes_the_modules_that_the_process_has_imported(seal):
