@@ -117,8 +117,9 @@ def join_request(config: NodeConfig) -> JoinRequest:
     labels = whole_labels(given, known_versions() if config.machines else {}, {})
     if config.machines:
         labels += ((JOINING_SEALS, encode_seals(own_seals(config.machines, config.reseal))),)
-    # Members refuse a request with more labels. The node then registers its state machines once it runs.
-    return JoinRequest(client, peer, config.spare, labels if len(labels) <= LABELS_MAX else given)
+    if len(labels) > LABELS_MAX:  # Members refuse more. The node registers its state machines once it runs.
+        labels = (*given, labels[-1])[:LABELS_MAX]
+    return JoinRequest(client, peer, config.spare, labels)
 
 
 async def _admission(

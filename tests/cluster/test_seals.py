@@ -109,6 +109,17 @@ def test_a_node_with_an_edit_is_not_admitted(hosts):
     assert hosts.add() == 2
 
 
+@pytest.mark.parametrize(
+    ("source", "lacks"), [(ORDERS, 2), (ORDERS.replace("Orders", "Other"), 1)], ids=["older", "other"]
+)
+def test_a_node_that_lacks_a_deployed_version_is_not_admitted(hosts, source, lacks):
+    hosts.start(ORDERS + SECOND)
+    first = hosts.add(2)
+    said = refused(hosts.launch(source, "--join", hosts.peers[0], host=1))
+    assert f"version {lacks} of Orders is deployed, but this node lacks it" in said
+    assert hosts.add(2) == first + 1
+
+
 def test_of_initial_members_with_different_code_only_one_kind_runs(hosts):
     sources = ORDERS, ORDERS, EDITED
     nodes = [hosts.launch(source, *hosts.together, host=host) for host, source in enumerate(sources)]

@@ -69,17 +69,22 @@ def etcd_addresses(labels: Mapping[str, str]) -> dict[str, str]:
     return addresses
 
 
+def machines_in(labels: Labels) -> dict[str, frozenset[int]]:
+    """For each user's state machine, the versions that a node's labels name. Raises ValueError."""
+    return {
+        name.removeprefix(_MACHINE): frozenset(map(int, versions.split(",")))
+        for name, versions in labels
+        if name.startswith(_MACHINE)
+    }
+
+
 def machines_of_all(members: Iterable[Member]) -> dict[str, frozenset[int]]:
     """For each user's state machine, the versions that every node can run. Lost nodes are ignored."""
     common: dict[str, frozenset[int]] | None = None
     for member in members:
         if member.state == NodeState.LOST:
             continue
-        here = {
-            name.removeprefix(_MACHINE): frozenset(map(int, versions.split(",")))
-            for name, versions in member.labels
-            if name.startswith(_MACHINE)
-        }
+        here = machines_in(member.labels)
         common = (
             here
             if common is None

@@ -108,6 +108,20 @@ def objection_to_seals(state: ClusterState, own: OwnSeals) -> str:
     )
 
 
+def objection_to_lacking(state: ClusterState, machines: dict[str, frozenset[int]]) -> str:
+    """Returns why a node with these versions must not join; empty if it may. From its admission on, leaders
+    would refuse the calls of a version that it lacks."""
+    members = [one for one in state.members.values() if JOINING_SEALS not in dict(one.labels)]
+    for name, versions in machines_of_all(members).items():
+        for version in sorted(versions - machines.get(name, frozenset())):
+            if state.settings.get(f"{Setting.SEAL}{name}:{version}"):
+                return (
+                    f"version {version} of {name} is deployed, but this node lacks it: start it with "
+                    "--machine and the module that the other nodes have"
+                )
+    return ""
+
+
 def changed(old: dict[str, str], new: dict[str, str]) -> list[str]:
     """Returns the names in which two seals differ. The class's own module may have been renamed. A module
     that only one seal has is installed as a library on the other host, unless its import differs too."""

@@ -20,10 +20,10 @@ from quorate.router.shardmap import ShardMap
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
-from quorate.shards.replica.system.node_labels import JOINING_SEALS
+from quorate.shards.replica.system.node_labels import JOINING_SEALS, machines_in
 from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.records import admit_record, forget_record
-from quorate.shards.replica.system.seals import decode_seals, objection_to_seals
+from quorate.shards.replica.system.seals import decode_seals, objection_to_lacking, objection_to_seals
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.bootstrap import Compatibility, Founder, Joined, Statement, encode_statement
@@ -37,6 +37,7 @@ from quorate.shards.runtime.peers.handshake import (
 )
 from quorate.shards.runtime.peers.joining import RETRY_S
 from quorate.shards.runtime.peers.membership import (
+    LABELS_MAX,
     NO_LEADER,
     Admission,
     JoinRequest,
@@ -221,8 +222,11 @@ class Peers:
             return await self._admission_of_member(hello)
         try:
             seals = decode_seals(dict(request.labels).get(JOINING_SEALS, "{}"))
+            machines = machines_in(request.labels)
         except (ValueError, RecursionError) as error:
-            raise ProtocolError(f"the seals of a joining node are malformed: {error}") from None
+            raise ProtocolError(f"the state machines of a joining node are malformed: {error}") from None
+        # A node with too many labels leaves out those of its state machines.
+        may_omit = JOINING_SEALS in dict(request.labels) or len(request.labels) == LABELS_MAX
         record = admit_record(
             hello.name,
             request.client_address,
@@ -238,7 +242,10 @@ class Peers:
                 refusal = None if state is None else objection_to_taking_name(state, hello, connected)
                 if refusal is not None:
                     raise PeerRefused(refusal)
-                if state is not None and (objection := objection_to_seals(state, seals)):
+                objection = "" if state is None else objection_to_seals(state, seals)
+                if state is not None and (machines or not may_omit):
+                    objection = objection or objection_to_lacking(state, machines)
+                if objection:
                     raise PeerRefused(Refusal(RefusalCode.STOP, objection))
                 code, result = await ask_system_group(self._engine.propose, self._wake, record)
                 state = self._engine.cluster
