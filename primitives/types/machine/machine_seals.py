@@ -2,7 +2,8 @@
 (``shards/replica/system/seals.py``), but never decides a result.
 
 A seal has a hash for each top-level name of the project that the class reaches. That hash covers the
-statements which bind or change the name. Of a library, only the imported name counts.
+statements which bind or change the name. Other statements can change a list, dict or set through an alias,
+so it also covers their contents after the import. Of a library, only the imported name counts.
 
 Clusters store seals, so the same source must have the same seal in every release. That is why this file and
 ``machine_syntax.py`` share no code with ``machine_checks.py``, which may learn more.
@@ -14,16 +15,21 @@ import ast
 import hashlib
 import sys
 from collections.abc import Iterator
+from datetime import timedelta
+from decimal import Decimal
+from importlib import import_module
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
 from pathlib import Path
-from types import ModuleType
+from types import FunctionType, ModuleType
 from typing import Final
 
 from quorate.primitives.types.machine import machine_syntax as syntax
 from quorate.primitives.types.machine.machine_syntax import Dotted
 
 _LIBRARY_FOLDERS: Final = frozenset(("dist-packages", "site-packages"))
+_CONTAINERS: Final = (dict, frozenset, list, set, tuple)
+_SCALARS: Final = (bool, bytes, Decimal, float, int, str, timedelta, type(None))
 _READ: Final[dict[str, tuple[ModuleSpec, ast.Module]]] = {}
 """Python imports a module once, so a later edit of its file is not what this process runs."""
 
@@ -69,6 +75,7 @@ class _Project:
     def __init__(self, kind: type, module: ModuleType, tree: ast.Module) -> None:
         self.hashes: Final[dict[str, str]] = {}
         self._kind: Final = kind
+        self._module: Final = module
         self._sources: Final[dict[str, _Source | None]] = {}
         self._add(module.__name__, tree, module.__spec__.parent if module.__spec__ else "")
 
@@ -94,6 +101,10 @@ class _Project:
                     if is_global:
                         yield module, used
                     yield from ((to[0], to[1:] + used[1:]) for alias, to in imported if alias == used[0])
+        for container in self._containers(module, name, statements) if forms else ():
+            inside: list[type | FunctionType] = []
+            forms.append(_contents(container, inside, ()))
+            yield from ((one.__module__, (one.__qualname__,)) for one in inside if one.__module__ == module)
         own = (*module.split("."), name)
         if source.package == module and self._source(".".join(own)) is not None:
             # After `from .tax import tax`, the package's name stands for the function as well as the module.
@@ -107,6 +118,15 @@ class _Project:
         if forms:
             self.hashes[".".join(own)] = hashlib.sha256("\n".join(forms).encode()).hexdigest()[:12]
 
+    def _containers(self, module: str, name: str, statements: list[ast.stmt]) -> list[object]:
+        """The container that a name has, or those in the body of its class."""
+        value = vars(self._module if module == self._module.__name__ else import_module(module)).get(name)
+        values = [value]
+        if isinstance(value, type):
+            body = [part for one in statements if isinstance(one, ast.ClassDef) for part in one.body]
+            values = [vars(value).get(one) for one in sorted(syntax.bound(body))]
+        return [one for one in values if isinstance(one, _CONTAINERS)]
+
     def _source(self, module: str) -> _Source | None:
         if module not in self._sources:
             self._sources[module] = None
@@ -117,6 +137,18 @@ class _Project:
     def _add(self, module: str, tree: ast.Module, package: str | None) -> None:
         machines = {one.__name__ for one in self._kind.__mro__ if one.__module__ == module}
         self._sources[module] = _Source(tree, package or "", machines)
+
+
+def _contents(value: object, inside: list[type | FunctionType], around: tuple[int, ...]) -> str:
+    """Writes the plain data in a value, and adds its classes and functions to ``inside``. It ignores the
+    order of elements, which may come from a set."""
+    if isinstance(value, _CONTAINERS) and id(value) not in around:
+        items = value.items() if isinstance(value, dict) else [(one,) for one in value]
+        parts = (":".join(_contents(one, inside, (*around, id(value))) for one in item) for item in items)
+        return f"[{','.join(sorted(parts))}]"
+    if isinstance(value, (type, FunctionType)):
+        inside.append(value)
+    return ascii(value) if type(value) in _SCALARS else "?"
 
 
 def _offers(module: str, name: str) -> bool:

@@ -15,12 +15,12 @@ Dotted = tuple[str, ...]
 _FUNCTIONS: Final = (ast.AsyncFunctionDef, ast.FunctionDef, ast.Lambda)
 _COMPREHENSIONS: Final = (ast.DictComp, ast.GeneratorExp, ast.ListComp, ast.SetComp)
 _NEVER: Final = re.compile(r"__name__ == '__main__'|'__main__' == __name__|(\w+\.)?TYPE_CHECKING")
-_KINDS_OF_FIELD: Final = re.compile(r"\b(?:ClassVar|InitVar|KW_ONLY)\b")
+_NAME: Final = re.compile(r"[A-Za-z_]\w*(?:\.\w+)*")
 
 
 def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
-    """Returns a module's statements without docstrings, annotations, and blocks that no node runs. In a class
-    an annotation may declare a field, so its name stays, except in the classes ``machines``."""
+    """Returns a module's statements without docstrings, annotations, and blocks that no node runs. Libraries
+    read the annotations of a class's fields, so these stay, except in the classes ``machines``."""
     tree = deepcopy(tree)
     waiting: list[ast.AST] = [tree]
     while waiting:
@@ -45,7 +45,6 @@ def _effective(body: list[ast.stmt], *, has_fields: bool) -> Iterator[ast.stmt]:
             case ast.If() if _NEVER.fullmatch(ast.unparse(one.test)):
                 yield from _effective(one.orelse, has_fields=has_fields)
             case ast.AnnAssign() if has_fields:
-                one.annotation = ast.Constant(" ".join(_KINDS_OF_FIELD.findall(ast.unparse(one.annotation))))
                 yield one
             case ast.AnnAssign():
                 if one.value is not None:
@@ -150,6 +149,9 @@ def used(node: ast.AST, local: frozenset[str] = frozenset()) -> Iterator[tuple[D
     elif isinstance(node, _COMPREHENSIONS):
         yield from used(node.generators[0].iter, local)
         local |= bound(one.target for one in node.generators)
+    elif isinstance(node, ast.AnnAssign):  # A type may be in quotes.
+        texts = (str(one.value) for one in ast.walk(node.annotation) if isinstance(one, ast.Constant))
+        yield from ((tuple(one.split(".")), True) for one in _NAME.findall(" ".join(texts)))
     for part in ast.iter_child_nodes(node):
         yield from used(part, inner if part in inside else local)
 

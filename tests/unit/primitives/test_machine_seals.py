@@ -105,13 +105,14 @@ def test_seals_are_the_same_in_every_release_and_on_every_python(seal):
         "sealed.main.Base": "073b313344a9",
         "sealed.main.Colour": "812bd8ed3912",
         "sealed.main.LIMIT": "2de4639e19af",
-        "sealed.main.Order": "8c845aa7332a",
-        "sealed.main.RATES": "2a00b4060cc4",
-        "sealed.main.STEPS": "cf4c7c1d0d7c",
+        "sealed.main.Order": "984241dd96c0",
+        "sealed.main.RATES": "34019084ef69",
+        "sealed.main.STEPS": "cd31b242558c",
         "sealed.main.Sealed": "53def75c5538",
         "sealed.main.dataclasses": "167581daced7",
         "sealed.main.enum": "f3ebea48a05f",
         "sealed.main.far": "83903da4de9a",
+        "sealed.main.first": "363f1e9eb1aa",
         "sealed.main.floor": "437992c01811",
         "sealed.main.helper": "89461370298c",
         "sealed.main.near": "ed3c254a8ec8",
@@ -145,7 +146,7 @@ def test_seals_are_the_same_in_every_release_and_on_every_python(seal):
         ("SIZE = 7", "SIZE: int = 7"),
         ("rows =", "rows: quorate.StateTable ="),
         ("found =", "found: tuple ="),
-        ("who: str", "who: str | None"),
+        ("# end", "MORE = {**RATES}\nMORE['a'] = 2"),
         ("(self, who):", "(self, who: str) -> tuple:\n        'A docstring.'"),
         ('"red"', "u'r' 'ed'"),
         ("\n", "\r\n"),
@@ -168,6 +169,8 @@ def test_an_edit_that_a_version_cannot_run_keeps_its_seal(seal, old, new):
         ('"red"', '"rot"', "sealed.main.Colour"),
         ("who: str", "who: str\n    express: bool", "sealed.main.Order"),
         ("who: str", "who: dataclasses.InitVar[str]", "sealed.main.Order"),
+        ("who: str", "who: str | None", "sealed.main.Order"),
+        ("# end", "ALIAS = RATES\nALIAS['a'] = ALIAS", "sealed.main.RATES"),
         ("b=None", "b=0", "sealed.main.helper"),
         ("| None | False", "| None | None", "sealed.main.helper"),
         (".2f", ".3f", "sealed.main.helper"),
@@ -186,6 +189,22 @@ def test_an_edit_that_a_version_cannot_run_keeps_its_seal(seal, old, new):
 )
 def test_an_edit_that_a_version_can_run_is_named(seal, old, new, name):
     assert name in changed(seal(), seal(old, new))
+
+
+@pytest.mark.parametrize(
+    ("head", "name"),
+    [
+        ("class Line: n = 21\nclass Used(dict): lines: list[Line]", "Line"),
+        ("class Line: n = 21\nclass Used(dict): lines: 'list[Line]'", "Line"),
+        ("Used = {'a': {}}\nCOPY = Used.copy()\nCOPY['a']['n'] = 21", "Used"),
+        ("class Used: RATES = []\nclass Next(Used): ...\nNext.RATES += [21]", "Used"),
+        ("class Used:\n ALL = []\n def __init_subclass__(c): c.ALL.append(c)\nclass A(Used): n = 21", "A"),
+    ],
+)
+def test_an_indirect_edit_is_named(seal, head, name):
+    source = f"import quorate\n{head}\nclass Sealed(quorate.StateMachine, version=1): use = lambda _: Used"
+    files = FILES | {"sealed/main.py": source}
+    assert changed(seal(files=files), seal("21", "22", files)) == [f"sealed.main.{name}"]
 
 
 def test_a_version_must_stay_in_the_module_of_the_previous_one(seal):
