@@ -101,7 +101,9 @@ class Guard:
         may_be_foreign = watchdog is None or watchdog.shares_signals
         if may_be_foreign and type(self._attempt(instance, function, query)[1]) is not type(error):
             raise error
-        raise CallFailed(f"{type(error).__name__} in {instance.machine.place(context, error)}") from error
+        failed = CallFailed(f"{type(error).__name__} in {instance.machine.place(context, error)}")
+        failed.__cause__ = error  # Compiled code ignores the `from` of a raise.
+        raise failed
 
     def _attempt(
         self, instance: Instance, function: Any, query: int | None
