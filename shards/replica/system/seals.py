@@ -93,18 +93,15 @@ def objection_to_seals(state: ClusterState, own: OwnSeals) -> str:
     derive = f"derive a class with version={last + 1}"
     flags = " ".join(f"--reseal {key}" for key in refused)
     if not old:
-        return (
-            f"{start} without version=, and the keyword changes how rows behave: remove it, and {derive}. "
-            f"If that version never ran, accept the keyword with {flags}"
-        )
+        return f"{start} without version=, and the keyword changes how rows behave: remove it, and {derive}"
     if not new:
         return f"{start} with version={version}, which decides how rows behave: put the keyword back"
     names = changed(old, new)
     more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return (
         f"{start}, but {', '.join(names[:_NAMED_MAX])}{more} {'has' if len(names) == 1 else 'have'} changed: "
-        f"undo the edit, and {derive} for it. If the edit changes no row and no result, or that version "
-        f"never ran, accept it with {flags}"
+        f"undo the edit, and {derive} for it. Only an edit that changes no row, result or error, such as a "
+        f"renamed variable, is safe to accept with {flags}"
     )
 
 
