@@ -17,6 +17,7 @@ import sys
 from collections.abc import Iterator
 from datetime import timedelta
 from decimal import Decimal
+from functools import cache
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
@@ -166,7 +167,17 @@ def _project_spec(module: str, user: str) -> ModuleSpec | None:
     if spec is None or first == user.partition(".")[0]:
         return spec
     places = [spec.origin] if spec.origin else spec.submodule_search_locations or []
-    return spec if any(_LIBRARY_FOLDERS.isdisjoint(Path(one).parts) for one in places) else None
+    is_local = any(_LIBRARY_FOLDERS.isdisjoint(Path(one).parts) for one in places)
+    return spec if is_local or first in _installed_with(user.partition(".")[0]) else None
+
+
+@cache
+def _installed_with(package: str) -> set[str]:
+    """The top-level packages and modules of the distribution that has ``package``."""
+    from importlib.metadata import packages_distributions  # It is slow to load, and clients need none of it.
+
+    owners = packages_distributions()
+    return {name for name, theirs in owners.items() if set(theirs) & set(owners.get(package, ()))}
 
 
 def _tree(spec: ModuleSpec) -> ast.Module:

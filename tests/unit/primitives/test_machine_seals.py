@@ -207,6 +207,22 @@ def test_an_indirect_edit_is_named(seal, head, name):
     assert changed(seal(files=files), seal("21", "22", files)) == [f"sealed.main.{name}"]
 
 
+def test_an_installed_project_is_sealed_with_all_its_packages_but_no_library(seal, tmp_path, monkeypatch):
+    site = tmp_path / "site-packages"
+    (site / "shop-1.dist-info").mkdir(parents=True)
+    for name, text in {
+        "shop-1.dist-info/METADATA": "Name: shop",
+        "shop-1.dist-info/RECORD": "sealed_shop.py,,\nsealed_fees.py,,",
+        "sealed_shop.py": "import quorate, sealed_fees, sealed_library\n"
+        "class Sealed(quorate.StateMachine, version=1): FEE = sealed_fees.FEE + sealed_library.FEE",
+        "sealed_fees.py": "FEE = 1",
+        "sealed_library.py": "FEE = 1",
+    }.items():
+        (site / name).write_text(text)
+    monkeypatch.syspath_prepend(site)
+    assert [name for name in seal(module="sealed_shop") if "FEE" in name] == ["sealed_fees.FEE"]
+
+
 def test_a_version_must_stay_in_the_module_of_the_previous_one(seal):
     files = FILES | {"sealed/old.py": MAIN, "sealed/main.py": f"from .old import Sealed\n{LATER}"}
     with pytest.raises(BadMachine, match=r"previous version is in sealed\.old: move it"):
