@@ -10,6 +10,8 @@ import inspect
 import re
 from typing import Any, Final
 
+from quorate.primitives.types.machine.machine_frozen.conversions import KIND
+
 VERSION_MAX: Final = 0xFFFF_FFFF
 _INSTEAD: Final = {
     "upgraded": "name each conversion after the version that it reads, such as from_1(self)",
@@ -41,7 +43,13 @@ def declare(kind: Any, version: object, base: type) -> None:
                 f"{title} lacks from_{version - 1}(self), which converts the rows of version {version - 1}: "
                 "define it, even if it does nothing"
             )
-    for name in vars(kind):
+    for name, own in vars(kind).items():
+        mark = getattr(getattr(super(kind, kind), name, None), KIND, None)
+        if inspect.isfunction(own) and mark and not hasattr(own, KIND):
+            raise TypeError(
+                f"{title}.{name} overrides a {mark}: mark it with @quorate.{mark} too, or write "
+                f"`{name} = None` to remove the {mark}"
+            )
         if re.fullmatch(r"from_[0-9]+", name):
             _check_conversion(kind, name, version)
     kind.VERSION, kind._quorate_is_declared = version, True

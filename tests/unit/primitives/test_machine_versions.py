@@ -146,6 +146,7 @@ def nothing(self):
     [
         (Trail3, None, {}, "lacks version=: write version=4"),
         (Trail3, 4, {}, "lacks from_3"),
+        (Trail3, 4, {"from_3": nothing, "touch": nothing}, "touch overrides a command: mark it"),
         (Trail3, 5, {"from_4": nothing}, "from Trail3, which is version 3"),
         (Trail3, 3, {"from_2": nothing}, "from Trail3, which is version 3"),
         (Trail3, "4", {}, "version='4'"),
