@@ -42,6 +42,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/machine_failures.py": "its pages need lazy generator expressions",
     "quorate/primitives/types/machine/machine_tables.py": "users pass it values of any type",
     "quorate/primitives/types/machine/machine_versions.py": "it inspects users' classes",
+    "quorate/primitives/types/machine/machine_changes.py": "users pass it values of any type",
     "quorate/primitives/types/machine/machine_values.py": "it inspects users' classes",
     "quorate/primitives/types/machine/machine_frozen": "it wraps users' methods",
     "quorate/primitives/handles/copies.py": "users pass it values of any type",

@@ -12,7 +12,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code, CommandRefused, TooLarge
 from quorate.primitives.levels import LEVEL, LEVEL_OF_PLAIN_PYTHON
 from quorate.primitives.replicated.machine import Context, Result, RowsExceeded
-from quorate.primitives.types.machine.machine_base import StateMachine, finish, has_level
+from quorate.primitives.types.machine.machine_base import StateMachine, finish, has_level, restore_constants
 from quorate.primitives.types.machine.machine_frozen.conversions import unwrapped
 from quorate.primitives.types.machine.machine_sizes import is_memory_short
 from quorate.primitives.types.machine.machine_steps import BrokeRule, begin, caught
@@ -60,6 +60,8 @@ def run(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
     except Exception as error:
         let_node_stop(error)
         return refusal(machine, method, error)
+    finally:
+        restore_constants(machine)
 
 
 def let_node_stop(error: Exception) -> None:
@@ -149,6 +151,8 @@ def call_hook(machine: StateMachine, method: str, arguments: list[Any]) -> None:
         where = _line(machine, method, error) if hasattr(machine, method) else ""
         text = f"{type(machine).__name__}.{method} failed{where}, and changed nothing"
         raise HookFailed(f"{text}: {type(error).__name__}: {error}") from error
+    finally:
+        restore_constants(machine)
 
 
 def _objection(method: FunctionType, given: int) -> str:

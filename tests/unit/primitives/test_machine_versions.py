@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from datetime import UTC, datetime
 from itertools import combinations
 
 import pytest
@@ -126,6 +128,52 @@ def test_neither_a_query_nor_a_failed_command_stores_its_changes():
     with pytest.raises(quorate.QuorateError, match=r"self\.rows\[1\].*tuple"):
         grid.call("spoil")
     assert grid.ask("row", 0) == [0]
+
+
+DEFAULT = {"tags": []}
+
+
+class Tags(Trail, version=1):
+    @quorate.command
+    def tag(self, key, fails=False):
+        self.rows[key] = dict(DEFAULT)
+        self.rows[key]["tags"].append(key)
+        if fails:
+            raise KeyError
+        return self.rows[key]
+
+    @quorate.command
+    def later(self, key, fails):
+        self.after(1, self.tag, key, fails)
+
+    @quorate.command
+    def set(self, value):
+        self.rows.setdefault("row", [None])[0] = value
+
+
+class Tags2(Tags, version=2):
+    def from_1(self):
+        self.tag("converted")
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_no_call_leaves_a_rows_change_in_the_constant_that_it_came_from(fails):
+    tags = quorate.testing.machine(Tags)
+    tags.call("later", "timer", fails)
+    for call in (lambda: tags.call("tag", "command", fails), lambda: tags.advance(1), lambda: tags.retry(1)):
+        with suppress(quorate.QuorateError):
+            call()
+        assert DEFAULT == {"tags": []}
+    tags.kind = Tags2
+    assert tags.call("tag", "last") == tags.ask("row", "last") == {"tags": ["last"]}
+    assert tags.ask("row", "converted") == {"tags": ["converted"]}
+
+
+def test_a_change_to_an_equal_value_or_a_date_is_stored():
+    tags, dates = quorate.testing.machine(Tags), [datetime(2027, 1, day, tzinfo=UTC) for day in (1, 2)]
+    for value in (0, False, 0.0, -0.0, {"a": 1, "b": 2}, {"b": 2, "a": 1}, *dates):
+        tags.call("set", value)
+        assert repr(tags.ask("row", "row")) == repr([value])
 
 
 def test_the_keyword_waits_for_the_feature_level():
