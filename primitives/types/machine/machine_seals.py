@@ -85,6 +85,8 @@ class _Project:
         source = self._source(module)
         if source is None:
             return
+        # An import inside a method would otherwise read the file later, perhaps after a deployment.
+        loaded = self._module if module == self._module.__name__ else import_module(module)
         if not dotted:  # The module itself is a value, as in getattr(rules, name).
             yield from ((module, (name,)) for name in source.statements)
             return
@@ -102,7 +104,7 @@ class _Project:
                     if is_global:
                         yield module, used
                     yield from ((to[0], to[1:] + used[1:]) for alias, to in imported if alias == used[0])
-        for container in self._containers(module, name, statements) if forms else ():
+        for container in _containers(vars(loaded).get(name), statements) if forms else ():
             inside: list[type | FunctionType] = []
             forms.append(_contents(container, inside, ()))
             yield from ((one.__module__, (one.__qualname__,)) for one in inside if one.__module__ == module)
@@ -119,15 +121,6 @@ class _Project:
         if forms:
             self.hashes[".".join(own)] = hashlib.sha256("\n".join(forms).encode()).hexdigest()[:12]
 
-    def _containers(self, module: str, name: str, statements: list[ast.stmt]) -> list[object]:
-        """The container that a name has, or those in the body of its class."""
-        value = vars(self._module if module == self._module.__name__ else import_module(module)).get(name)
-        values = [value]
-        if isinstance(value, type):
-            body = [part for one in statements if isinstance(one, ast.ClassDef) for part in one.body]
-            values = [vars(value).get(one) for one in sorted(syntax.bound(body))]
-        return [one for one in values if isinstance(one, _CONTAINERS)]
-
     def _source(self, module: str) -> _Source | None:
         if module not in self._sources:
             self._sources[module] = None
@@ -138,6 +131,15 @@ class _Project:
     def _add(self, module: str, tree: ast.Module, package: str | None) -> None:
         machines = {one.__name__ for one in self._kind.__mro__ if one.__module__ == module}
         self._sources[module] = _Source(tree, package or "", machines)
+
+
+def _containers(value: object, statements: list[ast.stmt]) -> list[object]:
+    """The value if it is a container, or those in its body if it is a class."""
+    values = [value]
+    if isinstance(value, type):
+        body = [part for one in statements if isinstance(one, ast.ClassDef) for part in one.body]
+        values = [vars(value).get(one) for one in sorted(syntax.bound(body))]
+    return [one for one in values if isinstance(one, _CONTAINERS)]
 
 
 def _contents(value: object, inside: list[type | FunctionType], around: tuple[int, ...]) -> str:

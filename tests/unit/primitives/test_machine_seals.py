@@ -223,6 +223,11 @@ def test_an_installed_project_is_sealed_with_all_its_packages_but_no_library(sea
     assert [name for name in seal(module="sealed_shop") if "FEE" in name] == ["sealed_fees.FEE"]
 
 
+def test_a_methods_import_gets_the_code_that_was_sealed(seal):
+    seal()
+    assert sys.modules["sealed.late"].late() == 16
+
+
 def test_a_version_must_stay_in_the_module_of_the_previous_one(seal):
     files = FILES | {"sealed/old.py": MAIN, "sealed/main.py": f"from .old import Sealed\n{LATER}"}
     with pytest.raises(BadMachine, match=r"previous version is in sealed\.old: move it"):
