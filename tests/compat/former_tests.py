@@ -23,7 +23,16 @@ from typing import Final
 import quorate
 from tests.compat.former import PACKAGES, ROOT
 
-CONTENTS: Final = ("README.md", "pyproject.toml", "docs", "examples", "tests", ":!docs/images")
+CONTENTS: Final = (
+    "README.md",
+    "pyproject.toml",
+    "docs",
+    "examples",
+    "ops/deploy/prometheus",
+    "ops/deploy/systemd",
+    "tests",
+    ":!docs/images",
+)
 LEFT_OUT: Final = (
     "compat",
     "fixtures",
