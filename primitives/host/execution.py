@@ -37,7 +37,7 @@ CLOSING_TEXT: Final = (
 class Execution:
     """Executes methods of state machines in the context of a group."""
 
-    __slots__ = ("_comparing", "_guard", "_histories", "_sessions", "_tables", "context", "deferred")
+    __slots__ = ("_comparing", "_histories", "_sessions", "_tables", "context", "deferred", "guard")
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class Execution:
         comparing: Comparing,
         guard: Guard,
     ) -> None:
-        self._guard: Final = guard
+        self.guard: Final = guard
         self._comparing: Final = comparing
         self.context: Final = context
         self._tables: Final = tables
@@ -67,7 +67,7 @@ class Execution:
         reason = ""
         try:
             if instance.is_compared:
-                value = self._guard.hook(context, instance, method, *args)
+                value = self.guard.hook(context, instance, method, *args)
             else:
                 value = method(context, *args)
             if self._tables.failure is None:
@@ -90,7 +90,7 @@ class Execution:
         called most often."""
         if instance.is_compared:
             code, answer = self.execute(
-                instance, session, sequence, self._guard.apply, instance, op, args, body
+                instance, session, sequence, self.guard.apply, instance, op, args, body
             )
             # The text of a refusal may quote an error of Python, which differs between its versions.
             self._comparing.add(instance, answer[ANSWER_HEADER.size :] if code == Code.OK else b"refused")
@@ -191,7 +191,7 @@ class Execution:
         answer = b""
         try:
             if instance.is_compared:
-                code, result = self._guard.query(instance, op, args, body)
+                code, result = self.guard.query(instance, op, args, body)
             else:
                 code, result = instance.machine.query(context, op, args, body)
             answer = context.answered(code, result)

@@ -69,6 +69,27 @@ class Guard:
         function = partial(instance.machine.query, self._context, op, args, body)
         return self._answer(instance, function, hash((op, repr(args), body)))
 
+    def rehearse(self, instance: Instance, op: int, args: list[Any]) -> str:
+        """Runs a command on this replica alone, and undoes it. Returns the place at which it used up the CPU
+        time that every replica allows, or ``""``. The state machine goes on in both cases."""
+        context, watchdog = self._context, WATCHDOG.get()
+        if watchdog is None or self._comparing.is_stopped(instance):
+            return ""
+        call = self._call(instance, hash((op, repr(args))))
+        call.is_rehearsal = True
+        if watchdog.forbids(call, instance.key[1].revision):
+            return ""
+        with context.rehearsing(instance):
+            try:
+                watchdog.run(call, partial(instance.machine.apply, context, op, args, b""))
+            except Interrupted as interruption:
+                return instance.machine.place(context, interruption)
+            except BaseException as error:  # The command fails in the same way, which stops nothing.
+                is_foreign = watchdog.shares_signals and not isinstance(error, Exception)
+                if is_foreign or isinstance(error, InvariantViolation):
+                    raise
+        return ""
+
     def hook(self, context: HostContext, instance: Instance, method: Any, *args: Any) -> Any:
         """Calls a method of a user's state machine for which no client waits, such as a timer's handler.
         Raises :class:`CallFailed`, or the method's error."""
@@ -116,10 +137,7 @@ class Guard:
         try:
             if watchdog is None:
                 return function(), None
-            name, kind = self._comparing.name(instance), instance.config.decode(errors="replace")
-            call = Call(name, kind, self._group, context.revision, context.group_time_ms)
-            call.query = query
-            call.is_limited = is_query or context.level >= LEVEL_OF_INTERRUPTIONS
+            call = self._call(instance, query)
             if not watchdog.forbids(call, instance.key[1].revision):
                 return watchdog.run(call, function), None
             reason = "a node was started with --stop-machine"
@@ -138,6 +156,14 @@ class Guard:
         self._rewind(events)
         self._comparing.halt(instance, reason)
         raise CallFailed(HALTED_TEXT)
+
+    def _call(self, instance: Instance, query: int | None) -> Call:
+        context = self._context
+        name, kind = self._comparing.name(instance), instance.config.decode(errors="replace")
+        call = Call(name, kind, self._group, context.revision, context.group_time_ms)
+        call.query = query
+        call.is_limited = query is not None or context.level >= LEVEL_OF_INTERRUPTIONS
+        return call
 
     def _rewind(self, events: int) -> None:
         """Undoes an interrupted call to a user's state machine, so that the state does not depend on where

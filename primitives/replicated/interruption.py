@@ -31,6 +31,8 @@ class Call:
         self.log_time_ms = log_time_ms
         self.query: int | None = None
         """For a query, the hash of its method and arguments."""
+        self.is_rehearsal = False
+        """Whether it is a query that only measures whether a command would end in time."""
         self.is_limited = True
         """Whether the watchdog may interrupt it."""
         self.is_shielded = True

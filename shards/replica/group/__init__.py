@@ -5,7 +5,8 @@ node.
 
 - ``leadership.py``: who leads, and where the other replicas are
 - ``intake.py``: takes requests. ``admission.py`` validates them, ``opening.py`` opens partitions on first
-  use, ``held.py`` has requests for slots that move, and ``expected_values.py`` prepares compare-and-set
+  use, ``held.py`` has requests for slots that move, ``expected_values.py`` prepares compare-and-set, and
+  ``conversions.py`` tries the upgrades of users' state machines
 - ``proposals.py``: turns records into log entries
 - ``applying.py``: applies committed entries and cuts the log
 - ``undelivered.py``: returns a queue's elements that no client got

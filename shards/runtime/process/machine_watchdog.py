@@ -96,8 +96,9 @@ class _Watchdog:
         self.shares_signals = is_main and not handles_signals
         self._stopped: Final = dict(map(_name_and_revision, stopped))
         self._running: Call | None = None
-        self._debts: Final[dict[tuple[str, int | None], tuple[float, float]]] = {}
-        """By class, and for commands by group: the debt, and the ``_repaid_s`` at which it was noted."""
+        self._debts: Final[dict[tuple[str, int | None, bool], tuple[float, float]]] = {}
+        """The debt, and the ``_repaid_s`` at which it was noted. A class has one for its queries, one for its
+        rehearsals, and one for its commands in each group."""
         self._interrupted: dict[tuple[str, int], float] = {}
         """By the ``_identity`` of a call: when it was interrupted."""
         # The handlers stay, since other nodes of this process may need them. Only calls set the timers.
@@ -113,14 +114,17 @@ class _Watchdog:
         return revision is not None and (not revision or created <= revision <= call.revision)
 
     def run(self, call: Call, function: Callable[[], Any]) -> Any:
-        key = (call.kind, None if call.is_query else call.group)
+        key = (call.kind, None if call.is_query else call.group, call.is_rehearsal)
         debt_s = 0.0
         if noted := self._debts.get(key):
             debt_s = max(0.0, noted[0] - max(0.0, _repaid_s(call) - noted[1]))
         if call.is_query and debt_s > QUERY_DEBT_MAX_S:
             raise Interrupted
-        least_s = QUERY_MIN_S if call.is_query else SLOW_S
-        limit_s = min(CALL_S, max(least_s, DEBT_S - debt_s)) if call.is_limited else math.inf
+        if call.is_rehearsal:
+            least_s = limit_s = SLOW_S  # All that a command is sure to get on every replica.
+        else:
+            least_s = QUERY_MIN_S if call.is_query else SLOW_S
+            limit_s = min(CALL_S, max(least_s, DEBT_S - debt_s)) if call.is_limited else math.inf
         if monotonic() < self._interrupted.get(_identity(call), -math.inf) + RETRIED_S:
             limit_s = QUERY_MIN_S
         stopwatch = _Stopwatch(limit_s, least_s)

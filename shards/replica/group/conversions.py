@@ -1,0 +1,59 @@
+"""The leader tries each conversion of a user's state machine before it logs the command that triggers it.
+
+A logged command that takes too much CPU time stops its state machine for good, since only some replicas may
+have finished it. One slow conversion would do that to every state machine of its class. A refusal loses
+nothing.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.types.machine.machine import Op
+from quorate.primitives.types.machine.machine_loading import CLASSES
+from quorate.primitives.types.machine.machine_versions import is_declared
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import Command, CommandBatch
+
+_CONVERTING: Final = (Op.CALL, Op.UPGRADE, Op.RETRY)
+
+
+class Conversions:
+    """Tries the conversions of one group's state machines."""
+
+    __slots__ = ("_passed", "_revision")
+
+    def __init__(self) -> None:
+        self._passed: Final[set[tuple[PrimitiveId, int]]] = set()
+        """The state machines and versions that passed at ``_revision``. Many commands may arrive before the
+        first is applied."""
+        self._revision = 0
+
+    def check(self, applier: Applier, request: Command | CommandBatch, running: int) -> None:
+        """Raises :class:`Refused` if ``request`` would convert the rows of the version ``running`` too
+        slowly. Classes without ``version=`` pass, as in older releases."""
+        if not running or request.op not in _CONVERTING:
+            return
+        for args in [request.args] if isinstance(request, Command) else request.args:
+            if args[1] > running and is_declared(CLASSES.get((args[0], args[1]))):
+                self._try(applier, request, args[0], args[1], running)
+
+    def _try(
+        self, applier: Applier, request: Command | CommandBatch, name: str, version: int, running: int
+    ) -> None:
+        if self._revision != applier.revision:
+            self._revision = applier.revision
+            self._passed.clear()
+        if (request.primitive, version) in self._passed:
+            return
+        if place := applier.rehearse(request, Op.UPGRADE, [name, version]):
+            text = (
+                f"the conversion to version {version} takes too much CPU time in {place}, so the state "
+                f"machine keeps version {running}: give a new version its own from_{running}, which does the "
+                "work in parts with self.after"
+            )
+            raise Refused(Code.MACHINE_FAILED, text)
+        self._passed.add((request.primitive, version))
