@@ -31,6 +31,7 @@ DROPPED: Final = frozenset(
         "take.retry_max",
         "try_take.retry_max",
         "take_many.retry_max",
+        "__init__.auto_upgrade",
         "__init__.type",
         "__init__.message_type",
         "__init__.reply_type",

@@ -203,10 +203,12 @@ class TypedOpeners(Remote):
 
     def machine(
         self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
-        read: ReadLevel = LINEARIZABLE
+        auto_upgrade: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> Machine:
         """The machine ``name``; see :class:`Machine`."""
-        return self._open("machine", name, namespace=namespace, kind=kind, read=read)
+        return self._open(
+            "machine", name, namespace=namespace, kind=kind, auto_upgrade=auto_upgrade, read=read
+        )
 
     def tree(
         self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
@@ -2916,6 +2918,9 @@ class Machine(Handle):
     nodes must have it: ``quorate serve --machine MODULE``. The first call creates the machine. With a class
     of a higher version than the machine's, the first command upgrades it, once all nodes know that version.
     Without ``kind`` you use the machine as it is.
+
+    In Python, ``auto_upgrade=True`` lets a query upgrade the machine too, instead of raising
+    ``UpgradeNeeded``. That needs the right to write.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the

@@ -228,10 +228,13 @@ class TypedOpeners:
 
     def machine(
         self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
-        read: ReadLevel = LINEARIZABLE
+        auto_upgrade: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> Machine:
         """The machine ``name``; see :class:`~quorate.Machine`."""
-        return cast("Machine", self.open("machine", name, namespace=namespace, kind=kind, read=read))
+        return cast(
+            "Machine",
+            self.open("machine", name, namespace=namespace, kind=kind, auto_upgrade=auto_upgrade, read=read)
+        )
 
     def tree(
         self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,

@@ -12,12 +12,12 @@ import pytest
 import quorate
 import quorate.testing
 from tests.helpers.devprocess import environment
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
 MODULE = """
-import quorate
+import re, quorate
 
 class Purse(quorate.StateMachine, version=1):
     rows = quorate.StateTable()
@@ -36,6 +36,19 @@ class Purse2(Purse, version=2):
 
 class Jar(Purse, version=1):
     pass
+
+class Sieve(Purse, version=1):
+    pass
+
+class Sieve2(Sieve, version=2):
+    def from_1(self):
+        self.rows["converted"] = self.rows.get("converted", 0) + 1
+        self.emit("converted", self.after(3600, self.put, 0))
+        re.fullmatch("(a+)+b", "a" * self.rows["amount"])
+
+    @quorate.query
+    def conversions(self):
+        return self.rows["converted"]
 """
 
 
@@ -45,12 +58,13 @@ def cluster(tmp_path_factory):
     (folder / "purses.py").write_text(MODULE)
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(folder)
-        with quorate.testing.cluster(1, machines=["purses"]) as running:
+        with quorate.testing.cluster(3, groups=1, machines=["purses"]) as running:
             yield running
 
 
-def run(cluster, line):
-    command, env = [sys.executable, "-m", "quorate", *shlex.split(line)], environment(QUORATE_URL=cluster.url)
+def run(cluster, line, path=""):
+    command = [sys.executable, "-m", "quorate", *shlex.split(line)]
+    env = environment(QUORATE_URL=cluster.url + path)
     return subprocess.run(command, env=env, capture_output=True, text=True, timeout=GUARD_S, check=False)
 
 
@@ -73,6 +87,35 @@ def test_the_command_in_a_querys_error_upgrades_each_state_machine_that_it_can(c
         client.machine("a broken").call("put", 1)
     assert run(cluster, "machine upgrade 'a broken' --kind Purse:2 -w simple").stdout == "a broken\t2\n"
     assert json.loads(run(cluster, "primitive info purse -w json").stdout)["version"] == 2
+
+
+def test_a_query_upgrades_what_an_older_client_has_created_if_its_handle_says_so(cluster):
+    with cluster.blocking_client(namespace="late") as client:
+        client.machine("purse", kind="Purse").call("put", 5)
+        purse = client.machine("purse", kind="Purse:2", auto_upgrade=True, read=quorate.Stale(60))
+        wait_until(lambda: client.machine("purse", read=quorate.Stale(60)).version() == 1)
+        assert purse.ask("amount") == 500
+        assert client.machine("none", kind="Purse:2", auto_upgrade=True).ask("amount") is None
+        assert not client.machine("none").exists()
+        with pytest.raises(ValueError, match="open the state machine with kind"):
+            client.machine("purse", auto_upgrade=True)
+
+
+def test_a_slow_conversion_is_refused_and_its_state_machine_goes_on(cluster):
+    with cluster.blocking_client(namespace="sieves", session_timeout=60) as client:
+        for name, length in ("slow", 99), ("fast", 1):
+            client.machine(name, kind="Sieve").call("put", length)
+        done = run(cluster, "machine upgrade --all --kind Sieve:2 --timeout 60", "/sieves")
+        assert done.returncode == 1
+        assert "too much CPU time in Sieve.from_1" in done.stderr
+        with pytest.raises(quorate.QuorateError, match="keeps version 1"):
+            client.machine("slow", kind="Sieve:2").call("put", 2)
+        client.machine("slow").call("put", 1)
+        client.machine("slow", kind="Sieve:2").call("put", 2)
+        assert [client.machine(name).ask("conversions") for name in ("slow", "fast")] == [1, 1]
+    # Only the leader has tried the conversions, so it would differ if a try left anything behind.
+    done = run(cluster, "status --hashes")
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize(

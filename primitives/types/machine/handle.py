@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.primitives.errors import Code
+from quorate.primitives.errors import Code, UpgradeNeeded
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -75,6 +75,9 @@ class Machine(WatchedHandle):
     of a higher version than the machine's, the first command upgrades it, once all nodes know that version.
     Without ``kind`` you use the machine as it is.
 
+    In Python, ``auto_upgrade=True`` lets a query upgrade the machine too, instead of raising
+    ``UpgradeNeeded``. That needs the right to write.
+
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the
     reason that the machine gave. ``read`` sets the consistency level of a query; the default is the handle's.
@@ -85,7 +88,7 @@ class Machine(WatchedHandle):
     SETTING = "kind"
     EVENTS = EventShape(key=read_key, value=read_value)
 
-    __slots__ = ("_class", "_version")
+    __slots__ = ("_auto_upgrade", "_class", "_version")
 
     def __init__(
         self,
@@ -94,8 +97,12 @@ class Machine(WatchedHandle):
         name: str,
         *,
         kind: type | str | None = None,
+        auto_upgrade: bool = False,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
+        if auto_upgrade and kind is None:
+            raise ValueError("auto_upgrade needs the new version: open the state machine with kind")
+        self._auto_upgrade = auto_upgrade
         self._class = ""
         self._version = 0
         if isinstance(kind, type) and issubclass(kind, StateMachine):
@@ -120,9 +127,15 @@ class Machine(WatchedHandle):
         """Returns the result of the query with this name, or None if the machine does not exist. Raises
         UpgradeNeeded if the machine runs an older version than ``kind``, and that class says ``version=``."""
         args: list[Any] = [self._class, self._version, query]
-        answer = await self._port.query(
-            self._ref, QueryOp.ASK, args, _encode(arguments), read=read or self._read
-        )
+        body = _encode(arguments)
+        try:
+            answer = await self._port.query(self._ref, QueryOp.ASK, args, body, read=read or self._read)
+        except UpgradeNeeded:
+            if not self._auto_upgrade:
+                raise
+            await self.upgrade()
+            # A weaker read could come from a replica that has not applied the upgrade yet.
+            answer = await self._port.query(self._ref, QueryOp.ASK, args, body, read=LINEARIZABLE)
         return None if answer is None or answer.code != Code.OK else read_value(answer.result)
 
     async def upgrade(self) -> int:
