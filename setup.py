@@ -61,7 +61,7 @@ INTERPRETED = {
     "quorate/router/tls/__init__.py": "its errors derive from OSError",
     "quorate/shards/requirements.py": "it checks the system on which it runs",
     "quorate/shards/node/sealing.py": "a node runs it once",
-    "quorate/shards/replica/system/seals.py": "it runs only while a node starts",
+    "quorate/shards/replica/system/seals.py": "it runs only at a start, or when the cluster changes",
     "quorate/shards/frontends/api": "its time goes into protobuf and the handles",
     "quorate/shards/storage/database/steps.py": "msgspec reads its annotations",
     "quorate/shards/node/embedded/blocking_embedding.py": "its class derives from an interpreted one",

@@ -7,6 +7,7 @@
 - ``peer_sections.py``, ``peer_changes.py``: handle peers' messages, connects and disconnects
 - ``known_partitions.py``: the partitions, quotas and disk space that requests are checked against
 - ``replicas.py``: opens, creates and removes this node's replicas
+- ``missing_machines.py``: answers the calls of a user's state machine that some node lacks
 - ``registration.py``: registers this node's addresses and labels in group 0
 - ``presence.py``: tracks which peers are alive
 - ``hung_disks.py``: takes the node out of its groups while its disk hangs

@@ -179,7 +179,7 @@ class Engine:
         self._hashes: Final = HashScheduler(settings.compare_bytes_a_second)
 
         # Requests, and the parts that send and serve them.
-        partitions = KnownPartitions(context)
+        partitions = KnownPartitions(context, clock)
         self.routing: Final = Routing(
             node=node,
             cluster=context.cluster,

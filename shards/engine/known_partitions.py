@@ -13,12 +13,13 @@ from quorate.primitives.wire.records import Command, Query, decode_answer, encod
 from quorate.raftgroup.quorum import joint_index
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.missing_machines import MissingMachines
 from quorate.shards.replica.group.admission import UNKNOWN, PartitionTable
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.interfaces.surroundings import Shortage
-from quorate.shards.replica.system.node_labels import AWAITS_SEALS, machines_of_all
+from quorate.shards.replica.interfaces.surroundings import Clock, Shortage
 from quorate.shards.replica.system.quotas import Over, of_quotas, refusals
-from quorate.shards.replica.system.state import ClusterState, Member
+from quorate.shards.replica.system.seals import callable_machines
+from quorate.shards.replica.system.state import ClusterState
 
 HAND_OVER_MS: Final = 500
 """Clients of a node whose disk is full try again after this time, since another node may lead by then."""
@@ -31,14 +32,18 @@ class KnownPartitions:
     """Maintains the ``PartitionTable``: the facts that a leader needs to validate requests before it logs
     them, such as partition counts, the feature level and lack of disk space."""
 
-    def __init__(self, context: NodeContext) -> None:
+    def __init__(self, context: NodeContext, clock: Clock) -> None:
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups.all
         self._disk: Final = context.disk
         self._working: Final = context.working_peers
         self._table: Final = PartitionTable(
-            self._count_partitions, self._exists_name, self._would_wait, self._ask
+            self._count_partitions,
+            self._exists_name,
+            self._would_wait,
+            self._ask,
+            MissingMachines(context, clock).refusal,
         )
         """The table for checking requests, as of the last call of :meth:`present` or :meth:`for_group`."""
         self._followed: ClusterState | None = None
@@ -47,8 +52,6 @@ class KnownPartitions:
         """The settings at the last request. They stay the same object until the cluster's state changes."""
         self._quotas: dict[str, Any] = {}
         """The settings from which the table's quota refusals were computed."""
-        self._members: Mapping[NodeId, Member] = {}
-        """The members from which the table's list of users' state machines was computed."""
 
     def present(self) -> PartitionTable:
         """Updates and returns the table of facts against which leaders validate requests. Once the cluster
@@ -86,10 +89,7 @@ class KnownPartitions:
         if cluster.settings is not self._settings:
             self._settings = cluster.settings
             self._follow_quotas(of_quotas(cluster.settings))
-        if cluster.members is not self._members:
-            self._members = cluster.members
-            self._table.machines = machines_of_all(cluster.members.values())
-            self._table.awaits_seals = any(AWAITS_SEALS in one.labels for one in cluster.members.values())
+        self._table.machines = callable_machines(cluster)
 
     def _follow_quotas(self, settings: dict[str, Any]) -> None:
         if settings != self._quotas:

@@ -42,6 +42,9 @@ class Clock:
     def monotonic_us(self) -> int:
         return self.now_ms * 1000
 
+    def unix_ms(self) -> int:
+        return self.now_ms
+
 
 class Engines:
     """One data group on three nodes, each of which may be stopped."""

@@ -28,6 +28,7 @@ from quorate.raftgroup.types import ReplicaId
 from quorate.router.ring import rebalance
 from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
 from quorate.shards.replica.system.access import AccessKind, expiries, read_access, row_key, user_of_token
+from quorate.shards.replica.system.node_labels import JOINING_SEALS, machines_in, without_version
 from quorate.shards.replica.system.records import SystemOp, node_row, slots_to_move
 from quorate.shards.replica.system.state import (
     REPLICAS_DEFAULT,
@@ -318,8 +319,14 @@ class SystemMachine(Machine):
         node, version, labels = args
         if version != facts.version:
             return _refused("the cluster's state has changed meanwhile")
+        before = _member_of(ctx, NodeId(node)).labels
+        # A version that the node has registered before only gets an accepted edit.
+        named = machines_in(() if JOINING_SEALS in dict(before) else before)
         for key, seal in json.loads(body).items():
             ctx.table(SETTINGS).put(f"{Setting.SEAL}{key}".encode(), pack([seal]))
+            name, _, number = key.rpartition(":")
+            if seal and int(number) not in named.get(name, frozenset()):
+                _withdraw_unchecked(ctx, name, int(number))
         _save_member(ctx, _member_of(ctx, NodeId(node))._replace(labels=labels_of(unpack(labels))))
         _save(ctx, facts._replace(version=facts.version + 1))
         return OK
@@ -526,6 +533,15 @@ def _member_of(view: View, node: NodeId) -> Member:
         return Member(node)
     state, takes_over, *labels = unpack(row)
     return Member(node, state, NodeId(takes_over), labels_of(labels))
+
+
+def _withdraw_unchecked(ctx: Context, name: str, version: int) -> None:
+    """Takes a newly sealed version out of the labels of joining and lost nodes. Nobody has compared their
+    source with this seal, so they must register the version again."""
+    for key, _ in list(ctx.table(MEMBERS).scan()):
+        member = _member_of(ctx, NodeId(U32.unpack(key)[0]))
+        if member.state == NodeState.LOST or JOINING_SEALS in dict(member.labels):
+            _save_member(ctx, member._replace(labels=without_version(member.labels, name, version)))
 
 
 def _save_member(ctx: Context, member: Member) -> None:

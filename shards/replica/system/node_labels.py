@@ -78,6 +78,21 @@ def machines_in(labels: Labels) -> dict[str, frozenset[int]]:
     }
 
 
+def without_version(labels: Labels, name: str, version: int) -> Labels:
+    """Returns ``labels`` without one version of the user's state machine ``name``."""
+    label, changed = _MACHINE + name, dict(labels)
+    if label in changed:
+        changed[label] = ",".join(one for one in changed[label].split(",") if one != str(version))
+        if not changed[label]:
+            del changed[label]
+    return tuple(changed.items())
+
+
+def is_yet_to_register(member: Member) -> bool:
+    """Whether a node may have versions with ``version=`` that its labels do not name yet."""
+    return AWAITS_SEALS in member.labels or JOINING_SEALS in dict(member.labels)
+
+
 def machines_of_all(members: Iterable[Member]) -> dict[str, frozenset[int]]:
     """For each user's state machine, the versions that every node can run. Lost nodes are ignored."""
     common: dict[str, frozenset[int]] | None = None

@@ -9,7 +9,10 @@ a label but has no seal lacks the keyword, as all do that older releases have de
 
 A node checks the seals before it replays its log, and again when it has caught up with group 0. After that it
 ignores them, so that ``--reseal`` can go from node to node. A new node's label counts from its admission on,
-so the member that admits it checks first.
+so the member that admits it checks first. A seal that is stored later takes its version out of that label.
+
+A node that was away when a version was sealed may apply calls before it has caught up with group 0. So
+leaders refuse that version until the node has registered it. A lost node counts while it has replicas.
 """
 
 from __future__ import annotations
@@ -18,9 +21,10 @@ import json
 from dataclasses import dataclass
 from typing import Final
 
-from quorate.shards.replica.system.node_labels import JOINING_SEALS, machines_of_all
+from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.shards.replica.system.node_labels import JOINING_SEALS, machines_in, machines_of_all
 from quorate.shards.replica.system.records import setting_record
-from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
+from quorate.shards.replica.system.state import ClusterState, Member, NodeState, Setting
 
 ALL: Final = "all"
 """``--reseal all`` accepts every edit."""
@@ -58,6 +62,40 @@ def deployed_seals(state: ClusterState) -> Seals:
             if not (hosted and all(name in one and max(one[name]) < int(version) for one in hosted)):
                 seals[key] = seal
     return seals
+
+
+def callable_machines(state: ClusterState) -> dict[str, frozenset[int]]:
+    """For each user's state machine, the versions whose calls leaders accept."""
+    machines = machines_of_all(state.members.values())
+    if all(one.state != NodeState.LOST for one in state.members.values()):
+        return machines
+    return {
+        name: frozenset(one for one in versions if not members_lacking(state, name, one))
+        for name, versions in machines.items()
+    }
+
+
+def members_lacking(state: ClusterState, name: str, version: int) -> list[Member]:
+    """Returns the members because of which leaders refuse a version's calls. Version 0 stands for the lowest
+    one that a member names."""
+    named = {node: machines_in(one.labels).get(name, frozenset()) for node, one in state.members.items()}
+    version = version or min((one for versions in named.values() for one in versions), default=0)
+    is_sealed = bool(state.settings.get(f"{Setting.SEAL}{name}:{version}"))
+    return [
+        member
+        for node, member in state.members.items()
+        if version not in named[node]
+        and (member.state != NodeState.LOST or (is_sealed and _has_data(state, member)))
+    ]
+
+
+def _has_data(state: ClusterState, member: Member) -> bool:
+    return any(
+        one.node == member.node
+        for group, placed in state.placements.items()
+        if group != SYSTEM_GROUP
+        for one in placed
+    )
 
 
 def seals_to_store(state: ClusterState, own: OwnSeals) -> Seals:
