@@ -43,6 +43,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/machine_tables.py": "users pass it values of any type",
     "quorate/primitives/types/machine/machine_versions.py": "it inspects users' classes",
     "quorate/primitives/types/machine/machine_changes.py": "users pass it values of any type",
+    "quorate/primitives/types/machine/machine_constants.py": "it inspects users' classes",
     "quorate/primitives/types/machine/machine_values.py": "it inspects users' classes",
     "quorate/primitives/types/machine/machine_frozen": "it wraps users' methods",
     "quorate/primitives/handles/copies.py": "users pass it values of any type",

@@ -12,7 +12,8 @@ from typing import Any, Final
 from quorate.primitives.errors import Code, CommandRefused, TooLarge
 from quorate.primitives.levels import LEVEL, LEVEL_OF_PLAIN_PYTHON
 from quorate.primitives.replicated.machine import Context, Result, RowsExceeded
-from quorate.primitives.types.machine.machine_base import StateMachine, finish, has_level, restore_constants
+from quorate.primitives.types.machine.machine_base import StateMachine, finish, has_level
+from quorate.primitives.types.machine.machine_constants import restoring
 from quorate.primitives.types.machine.machine_frozen.conversions import unwrapped
 from quorate.primitives.types.machine.machine_sizes import is_memory_short
 from quorate.primitives.types.machine.machine_steps import BrokeRule, begin, caught
@@ -43,6 +44,20 @@ class HookFailed(Exception):
 def run(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
     """Calls a method of a user's machine. Whatever it raises becomes a refusal with the same text on all
     replicas."""
+    return restoring(type(machine), lambda: _answer(machine, method, arguments))
+
+
+def perform(machine: StateMachine, method: str, arguments: list[Any]) -> None:
+    """Calls a method whose result nobody gets, and stores its rows."""
+
+    def call() -> None:
+        getattr(machine, method)(*arguments)
+        finish(machine)
+
+    restoring(type(machine), call)
+
+
+def _answer(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
     name = type(machine).__name__
     objection = _objection(unwrapped(getattr(type(machine), method)), len(arguments))
     if objection:
@@ -60,8 +75,6 @@ def run(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
     except Exception as error:
         let_node_stop(error)
         return refusal(machine, method, error)
-    finally:
-        restore_constants(machine)
 
 
 def let_node_stop(error: Exception) -> None:
@@ -143,16 +156,13 @@ def _note(error: Exception) -> None:
 def call_hook(machine: StateMachine, method: str, arguments: list[Any]) -> None:
     """Calls a method for which no client waits. Whatever it raises becomes :class:`HookFailed`."""
     try:
-        getattr(machine, method)(*arguments)
-        finish(machine)
+        perform(machine, method, arguments)
     except Exception as error:
         let_node_stop(error)
         _note(error)
         where = _line(machine, method, error) if hasattr(machine, method) else ""
         text = f"{type(machine).__name__}.{method} failed{where}, and changed nothing"
         raise HookFailed(f"{text}: {type(error).__name__}: {error}") from error
-    finally:
-        restore_constants(machine)
 
 
 def _objection(method: FunctionType, given: int) -> str:

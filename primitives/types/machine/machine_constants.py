@@ -1,0 +1,233 @@
+"""Undoes what a call of a class with ``version=`` changes in the lists and dicts outside its tables.
+
+A row can share a list with a constant, as after ``cart["items"] = EMPTY``. If the change outlasted the call,
+other state machines would see it, and a restarted replica would differ. Python cannot report a change to a
+list, so each call compares all lists and dicts that its class can reach, however it has used them.
+"""
+
+from __future__ import annotations
+
+import sys
+import warnings
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import cache, cached_property, partial, partialmethod
+from itertools import chain, islice
+from operator import is_
+from pathlib import Path
+from threading import RLock
+from types import (
+    CodeType,
+    FunctionType,
+    MappingProxyType,
+    MemberDescriptorType,
+    MethodType,
+    ModuleType,
+    SimpleNamespace,
+)
+from typing import Any, Final, TypeVar
+
+from quorate.primitives.types.machine.machine_versions import is_declared
+
+_Result = TypeVar("_Result")
+
+ELEMENTS_MANY: Final = 10_000
+"""Comparing this many keys and values adds about half a millisecond to each call."""
+_SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
+_CACHED: Final = type(cache(len))
+_PARTS: Final[dict[type, tuple[str, ...]]] = {
+    MethodType: ("__func__", "__self__"),
+    cached_property: ("func",),
+    classmethod: ("__func__",),
+    partial: ("func", "args", "keywords"),
+    partialmethod: ("func", "args", "keywords"),
+    property: ("fget", "fset"),
+    staticmethod: ("__func__",),
+    _CACHED: ("__wrapped__",),
+}
+"""The attributes through which Python's wrappers lead to the user's objects."""
+_TURN: Final = RLock()
+"""Nodes in threads of one process share the constants, so their calls take turns."""
+_unrestored: Final[list[_Contents]] = []
+"""The watchdog can interrupt a restoration. The next call then completes it."""
+
+
+def restoring(kind: type, call: Callable[[], _Result]) -> _Result:
+    """Runs a call of ``kind``, which must store its rows and encode its result before it returns."""
+    if not is_declared(kind):
+        return call()
+    constants = vars(kind).get("_quorate_constants") or _Constants(kind)
+    if not constants.containers and not constants.caches:
+        return call()
+    with _TURN:
+        _restore()
+        _unrestored.append(_Contents(constants))
+        try:
+            return call()
+        finally:
+            _restore()
+
+
+def _restore() -> None:
+    if _unrestored:
+        _unrestored[0].restore()
+        _unrestored.clear()
+
+
+def find_constants(kind: type) -> None:
+    """Finds a class's constants before its first call. Warns if they slow down its calls."""
+    if not is_declared(kind):
+        return
+    with _TURN:
+        _restore()
+        sizes = _Constants(kind).sizes
+    if sizes.total() > ELEMENTS_MANY:
+        warnings.warn(
+            f"each call of {kind.__name__} checks {sizes.total()} elements of lists and dicts for changes, "
+            f"most of them in {sizes.most_common(1)[0][0]}: use tuples and types.MappingProxyType, which "
+            "need no check",
+            stacklevel=2,
+        )
+
+
+class _Contents:
+    """The elements of the constants before a call. Between calls, a test may change them."""
+
+    def __init__(self, constants: _Constants) -> None:
+        self._constants: Final = constants
+        self._lengths: Final = list(map(len, constants.containers))
+        self._elements: Final = list(chain.from_iterable(constants.views))
+
+    def restore(self) -> None:
+        constants = self._constants
+        for function in constants.caches:  # A cache does not show its results, which may be lists.
+            function.cache_clear()
+        # Equality would miss True in the place of 1, and another order of keys.
+        is_same = all(map(is_, chain.from_iterable(constants.views), self._elements))
+        if is_same and list(map(len, constants.containers)) == self._lengths:
+            return
+        elements = iter(self._elements)
+        for one, length in zip(constants.containers, self._lengths, strict=True):
+            views = _views(one)
+            before = list(islice(elements, length * len(views)))
+            if len(one) == length and all(map(is_, chain(*views), before)):
+                continue
+            if isinstance(one, list):
+                one[:] = before
+            else:
+                one.clear()
+                for key, value in zip(before[:length], before[length:], strict=True):
+                    one[key] = value
+
+
+def _views(container: Any) -> tuple[Any, ...]:
+    return (container,) if isinstance(container, list) else (container.keys(), container.values())
+
+
+class _Constants:
+    """The lists and dicts that a class reaches through the objects of its project. The class keeps this.
+
+    It stays out of libraries' functions and objects, whose state is their own.
+    """
+
+    def __init__(self, kind: Any) -> None:
+        self.containers: Final[list[Any]] = []
+        self.caches: Final[list[Any]] = []
+        self.sizes: Final[Counter[str]] = Counter()
+        """The number of elements, by the name that leads to them."""
+        self._home: Final[str] = kind.__module__
+        self._names: Final[set[str]] = set()
+        self._modules: Final[list[ModuleType]] = []
+        seen: dict[int, object] = {}
+        waiting: list[tuple[str, Any]] = [(kind.__name__, kind)]
+        while waiting:
+            name, value = waiting.pop()
+            if type(value) not in _SCALARS and id(value) not in seen:
+                seen[id(value)] = value
+                waiting += self._visit(name, value)
+            if not waiting:  # Any function may get a module as an argument.
+                named = (item for one in self._modules for item in _named(vars(one), self._names))
+                waiting += (
+                    item for item in named if type(item[1]) not in _SCALARS and id(item[1]) not in seen
+                )
+        self.views: Final = [view for one in self.containers for view in _views(one)]
+        kind._quorate_constants = self
+
+    def _visit(self, name: str, value: Any) -> Iterator[tuple[str, Any]]:
+        """Notes an object, and yields those that it leads to."""
+        kind = type(value)  # isinstance() would wake a lazy proxy.
+        if issubclass(kind, (list, dict)):
+            self.containers.append(value)
+            self.sizes[name] += sum(map(len, _views(value)))
+        elif kind is _CACHED and self._is_own(value.__module__):
+            self.caches.append(value)
+        if issubclass(kind, (dict, MappingProxyType)):
+            yield from ((name, part) for part in value.values())
+        elif issubclass(kind, (list, tuple)):
+            yield from ((name, part) for part in value)
+        yield from ((name, getattr(value, part)) for part in _PARTS.get(kind, ()))
+        if kind is FunctionType:
+            yield from self._used(value)
+        elif issubclass(kind, ModuleType):
+            if not _is_builtin(value.__name__):
+                self._modules.append(value)
+        elif issubclass(kind, type):
+            for one in value.__mro__:
+                if self._is_own(one.__module__):
+                    yield from _attributes(one)
+        elif kind is SimpleNamespace or self._is_own(kind.__module__):
+            yield name, kind
+            yield from ((name, part) for _, part in _attributes(value))
+            for slot in chain.from_iterable(vars(one).values() for one in kind.__mro__):
+                if type(slot) is MemberDescriptorType and not slot.__name__.startswith("__"):
+                    yield name, getattr(value, slot.__name__, None)
+
+    def _used(self, function: FunctionType) -> Iterator[tuple[str, Any]]:
+        title, space = function.__qualname__, function.__globals__
+        if not self._is_own(space.get("__name__")):
+            yield title, getattr(function, "__wrapped__", None)
+            return
+        yield from ((title, one) for one in vars(function).values())
+        yield title, (function.__defaults__, *(function.__kwdefaults__ or {}).values())
+        for cell in function.__closure__ or ():
+            with suppress(ValueError):  # The variable has no value.
+                yield title, cell.cell_contents
+        names = set(_names(function.__code__))
+        self._names.update(names)
+        yield from _named(space, names)
+        for name in sorted(names):  # An import inside the function.
+            for module in (name, name.partition(".")[0], f"{space.get('__package__')}.{name}".rstrip(".")):
+                if module in sys.modules and self._is_own(module):
+                    yield module, sys.modules[module]
+
+    def _is_own(self, module: object) -> bool:
+        if not isinstance(module, str) or _is_builtin(module):
+            return module == self._home
+        if module.partition(".")[0] == self._home.partition(".")[0]:
+            return True
+        path = getattr(sys.modules.get(module), "__file__", None)
+        return path is not None and {"dist-packages", "site-packages"}.isdisjoint(Path(path).parts)
+
+
+def _is_builtin(module: str) -> bool:
+    package = module.partition(".")[0]
+    return package == "quorate" or package in sys.stdlib_module_names
+
+
+def _names(code: CodeType) -> Iterator[str]:
+    """The globals, attributes and modules that a function names."""
+    yield from code.co_names
+    for inner in code.co_consts:
+        if isinstance(inner, CodeType):
+            yield from _names(inner)
+
+
+def _named(space: dict[str, Any], names: set[str]) -> list[tuple[str, Any]]:
+    return [(name, space[name]) for name in sorted(names & space.keys()) if not name.startswith("__")]
+
+
+def _attributes(owner: object) -> list[tuple[str, Any]]:
+    """Leaves out Python's own data, such as ``__annotations__``."""
+    found = getattr(owner, "__dict__", {}).items()
+    return [(name, one) for name, one in found if not name.startswith("__") or type(one) is FunctionType]
