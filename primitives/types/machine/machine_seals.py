@@ -2,8 +2,9 @@
 (``shards/replica/system/seals.py``), but never decides a result.
 
 A seal has a hash for each top-level name of the project that the class reaches. That hash covers the
-statements which bind or change the name. Other statements can change a list, dict or set through an alias,
-so it also covers their contents after the import. Of a library, only the imported name counts.
+statements which bind or change the name. Any module can fill a container that the name holds, so it also
+covers the contents after the import, and leads to the code among them (``machine_contents.py``). Of a
+library, only the imported name counts.
 
 Clusters store seals, so the same source must have the same seal in every release. That is why this file and
 ``machine_syntax.py`` share no code with ``machine_checks.py``, which may learn more.
@@ -15,29 +16,30 @@ import ast
 import hashlib
 import sys
 from collections.abc import Iterator
-from datetime import timedelta
-from decimal import Decimal
 from functools import cache
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
 from pathlib import Path
-from types import FunctionType, ModuleType
+from types import ModuleType
 from typing import Final
 
 from quorate.primitives.types.machine import machine_syntax as syntax
+from quorate.primitives.types.machine.machine_contents import Contents
 from quorate.primitives.types.machine.machine_syntax import Dotted
 
 _LIBRARY_FOLDERS: Final = frozenset(("dist-packages", "site-packages"))
-_CONTAINERS: Final = (dict, frozenset, list, set, tuple)
-_SCALARS: Final = (bool, bytes, Decimal, float, int, str, timedelta, type(None))
 _READ: Final[dict[str, tuple[ModuleSpec, ast.Module]]] = {}
 """Python imports a module once, so a later edit of its file is not what this process runs."""
 
 
+class LostAssert(Exception):
+    """Python has removed an ``assert`` that the class reaches. The argument is the name that has it."""
+
+
 def seal_of(kind: type, module: ModuleType, tree: ast.Module) -> dict[str, str]:
     """Returns the hashes by qualified name, and under ``""`` the name of the class's module, which was
-    compiled from ``tree``."""
+    compiled from ``tree``. Raises :class:`LostAssert`."""
     names = [name for name, one in vars(module).items() if one is kind]
     project = _Project(kind, module, tree)
     waiting: list[tuple[str, Dotted]]
@@ -47,7 +49,9 @@ def seal_of(kind: type, module: ModuleType, tree: ast.Module) -> dict[str, str]:
         reached = set(project.visit(*waiting.pop())) - seen
         seen |= reached
         waiting += reached
-    return {"": module.__name__, **dict(sorted(project.hashes.items()))}
+    if sys.flags.optimize and project.asserting:
+        raise LostAssert(min(project.asserting))
+    return {"": module.__name__, **project.hashes()}
 
 
 class _Source:
@@ -57,6 +61,7 @@ class _Source:
         self.package: Final = package
         self.statements: Final[dict[str, list[ast.stmt]]] = {}
         body = syntax.essence(tree, machines)
+        self.body: Final = body
         functions = {one.name: one for one in body if isinstance(one, ast.FunctionDef)}
         modules = syntax.bound(one for one in body if isinstance(one, ast.Import))
         for one in body:
@@ -74,11 +79,18 @@ class _Project:
     """Follows names through the modules of a class's project, and collects their hashes."""
 
     def __init__(self, kind: type, module: ModuleType, tree: ast.Module) -> None:
-        self.hashes: Final[dict[str, str]] = {}
+        self.asserting: Final[set[str]] = set()
+        self._forms: Final[dict[str, list[str]]] = {}
+        self._held: Final[dict[str, set[str]]] = {}
         self._kind: Final = kind
         self._module: Final = module
         self._sources: Final[dict[str, _Source | None]] = {}
         self._add(module.__name__, tree, module.__spec__.parent if module.__spec__ else "")
+
+    def hashes(self) -> dict[str, str]:
+        """The hashes of the visited names."""
+        texts = {name: "\n".join([*forms, *sorted(self._held[name])]) for name, forms in self._forms.items()}
+        return {name: hashlib.sha256(texts[name].encode()).hexdigest()[:12] for name in sorted(texts)}
 
     def visit(self, module: str, dotted: Dotted) -> Iterator[tuple[str, Dotted]]:
         """Hashes the first name of ``dotted`` in ``module``. Yields the names that it leads to."""
@@ -94,32 +106,70 @@ class _Project:
         statements = source.statements.get(name, [])
         targets = [(*star, name) for star in source.stars if _offers(".".join(star), name)]
         forms = []
+        own = (*module.split("."), name)
+        key = ".".join(own)
         for one in statements:
             imported = list(syntax.imported(one, source.package))
             if not isinstance(one, (ast.ClassDef, ast.FunctionDef)):
                 targets += [target for alias, target in imported if alias == name]
             if not isinstance(one, (ast.Import, ast.ImportFrom)):
                 forms.append(syntax.form(one))
-                for used, is_global in syntax.used(one):
-                    if is_global:
-                        yield module, used
-                    yield from ((to[0], to[1:] + used[1:]) for alias, to in imported if alias == used[0])
-        for container in _containers(vars(loaded).get(name), statements) if forms else ():
-            inside: list[type | FunctionType] = []
-            forms.append(_contents(container, inside, ()))
-            yield from ((one.__module__, (one.__qualname__,)) for one in inside if one.__module__ == module)
-        own = (*module.split("."), name)
-        if source.package == module and self._source(".".join(own)) is not None:
+                yield from self._used(key, module, source, one)
+        self._held.setdefault(key, set())
+        if forms:
+            yield from self._visit_value(key, vars(loaded).get(name), rest, statements)
+        if source.package == module and self._source(key) is not None:
             # After `from .tax import tax`, the package's name stands for the function as well as the module.
             inner = [one for one in targets if one[: len(own)] == own]
-            yield from ((".".join(own), one[len(own) :] + rest) for one in inner)
+            yield from ((key, one[len(own) :] + rest) for one in inner)
             if rest or not inner:
-                yield ".".join(own), rest
+                yield key, rest
             targets = [one for one in targets if one not in inner]
         yield from ((one[0], one[1:] + rest) for one in targets)
         forms += dict.fromkeys(".".join(one) for one in targets)
         if forms:
-            self.hashes[".".join(own)] = hashlib.sha256("\n".join(forms).encode()).hexdigest()[:12]
+            self._forms[key] = forms
+
+    def _used(
+        self, key: str, module: str, source: _Source, statement: ast.stmt
+    ) -> Iterator[tuple[str, Dotted]]:
+        """Yields the names that a statement reads, which is part of the hash of ``key``."""
+        if any(map(syntax.is_optimized_away, ast.walk(statement))):
+            self.asserting.add(key)
+        imported = list(syntax.imported(statement, source.package))
+        for used, is_global in syntax.used(statement):
+            if is_global:
+                yield module, used
+            yield from ((to[0], to[1:] + used[1:]) for alias, to in imported if alias == used[0])
+
+    def _visit_value(
+        self, key: str, value: object, rest: Dotted, statements: list[ast.stmt]
+    ) -> Iterator[tuple[str, Dotted]]:
+        """Adds what ``key`` holds to its hash. Yields the names that the code in it leads to."""
+        contents, held = Contents(self._module.__name__, self._is_project), self._held[key]
+        held.update(contents.held(key, value, rest))
+        if isinstance(value, type):
+            body = [part for one in statements if isinstance(one, ast.ClassDef) for part in one.body]
+            for name in syntax.bound(body):
+                held.update(name + one for one in contents.held(name, vars(value).get(name)))
+        yield from contents.names
+        for module, line in contents.lines:
+            source = self._source(module)
+            assert source is not None
+            for one in source.body:
+                if not syntax.has_line(one, line):
+                    continue
+                if isinstance(one, (ast.ClassDef, ast.FunctionDef)):
+                    yield module, (one.name,)
+                elif one not in statements:  # It may bind no name, like register(lambda x: x // 2).
+                    held.add(syntax.form(one))
+                    yield from self._used(key, module, source, one)
+
+    def _is_project(self, module: object) -> bool:
+        try:
+            return isinstance(module, str) and self._source(module) is not None
+        except ModuleNotFoundError:  # A class may claim any module.
+            return False
 
     def _source(self, module: str) -> _Source | None:
         if module not in self._sources:
@@ -131,27 +181,6 @@ class _Project:
     def _add(self, module: str, tree: ast.Module, package: str | None) -> None:
         machines = {one.__name__ for one in self._kind.__mro__ if one.__module__ == module}
         self._sources[module] = _Source(tree, package or "", machines)
-
-
-def _containers(value: object, statements: list[ast.stmt]) -> list[object]:
-    """The value if it is a container, or those in its body if it is a class."""
-    values = [value]
-    if isinstance(value, type):
-        body = [part for one in statements if isinstance(one, ast.ClassDef) for part in one.body]
-        values = [vars(value).get(one) for one in sorted(syntax.bound(body))]
-    return [one for one in values if isinstance(one, _CONTAINERS)]
-
-
-def _contents(value: object, inside: list[type | FunctionType], around: tuple[int, ...]) -> str:
-    """Writes the plain data in a value, and adds its classes and functions to ``inside``. It ignores the
-    order of elements, which may come from a set."""
-    if isinstance(value, _CONTAINERS) and id(value) not in around:
-        items = value.items() if isinstance(value, dict) else [(one,) for one in value]
-        parts = (":".join(_contents(one, inside, (*around, id(value))) for one in item) for item in items)
-        return f"[{','.join(sorted(parts))}]"
-    if isinstance(value, (type, FunctionType)):
-        inside.append(value)
-    return ascii(value) if type(value) in _SCALARS else "?"
 
 
 def _offers(module: str, name: str) -> bool:

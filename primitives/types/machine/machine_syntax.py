@@ -48,7 +48,7 @@ def _effective(body: list[ast.stmt], *, has_fields: bool) -> Iterator[ast.stmt]:
                 yield one
             case ast.AnnAssign():
                 if one.value is not None:
-                    yield ast.Assign([one.target], one.value)
+                    yield ast.copy_location(ast.Assign([one.target], one.value), one)
             case _:
                 yield one
 
@@ -70,6 +70,17 @@ def form(node: object) -> str:
         fields = sorted(f"{name}={form(one)}" for name, one in ast.iter_fields(node) if one)
         return f"{type(node).__name__}({','.join(fields)})"
     return ascii(node)
+
+
+def has_line(statement: ast.stmt, line: int) -> bool:
+    """Whether a line belongs to a statement or to its decorators."""
+    first: int = min(one.lineno for one in (statement, *getattr(statement, "decorator_list", ())))
+    return first <= line <= (statement.end_lineno or first)
+
+
+def is_optimized_away(node: ast.AST) -> bool:
+    """Whether ``python -O`` changes what a node does."""
+    return isinstance(node, ast.Assert) or (isinstance(node, ast.Name) and node.id == "__debug__")
 
 
 def _in_scope(nodes: Iterable[ast.AST]) -> Iterator[ast.AST]:

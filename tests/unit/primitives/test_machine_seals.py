@@ -1,6 +1,9 @@
 """A seal changes with the source that a version can run, and with nothing else."""
 
+import hashlib
 import importlib
+import os
+import subprocess
 import sys
 
 import pytest
@@ -107,7 +110,7 @@ def test_seals_are_the_same_in_every_release_and_on_every_python(seal):
         "sealed.main.LIMIT": "2de4639e19af",
         "sealed.main.Order": "984241dd96c0",
         "sealed.main.RATES": "34019084ef69",
-        "sealed.main.STEPS": "cd31b242558c",
+        "sealed.main.STEPS": "c88b338221be",
         "sealed.main.Sealed": "53def75c5538",
         "sealed.main.dataclasses": "167581daced7",
         "sealed.main.enum": "f3ebea48a05f",
@@ -243,3 +246,141 @@ def test_a_seal_describes_the_modules_that_the_process_has_imported(seal):
     importlib.reload(rules)
     load("sealed.main")
     assert changed(before, SEALS["Sealed", 1]) == ["sealed.rules.rule"]
+
+
+CORE = """
+import dataclasses, functools
+TABLE, ALL = {}, []
+def register(one):
+    ALL.append(one)
+    return one
+class Plugin:
+    KINDS = {}
+    def __init_subclass__(cls): cls.KINDS[cls.__name__] = cls
+class Registry:
+    def __init__(self): self._entries, self._cache = {}, {}
+    def add(self, key, one): self._entries[key] = one
+    def get(self, key): return self._cache.setdefault(key, self._entries.get(key))
+BOOK = Registry()
+@functools.singledispatch
+def show(one): ...
+@dataclasses.dataclass
+class Rule:
+    n: object
+    @functools.cached_property
+    def twice(self): return self.n * 2
+    def apply(self): return self.n
+def times(n): return lambda x: x * n
+def memoized(function):
+    cache = {}
+    return lambda x: cache.setdefault(x, function(x))
+class Settings:
+    def __init__(self): self.hosts, self.fees = [], []
+SETTINGS = Settings()
+"""
+USER = """
+import quorate
+from . import core, plugin
+class Sealed(quorate.StateMachine, version=1):
+    def use(self): return core.TABLE, core.ALL, core.Plugin.KINDS, core.BOOK.get(1), core.show
+    def fees(self): return core.SETTINGS.fees
+"""
+ENTRIES = [
+    "@register\ndef f(): return 21",
+    "N = 21\n@register\ndef f(): return N",
+    "@register\n@functools.cache\ndef f(): return 21",
+    "@register\n@memoized\ndef f(x): return 21",
+    "if True:\n @register\n def f(): return 21",
+    "class A(Plugin): n = 21",
+    "@show.register(int)\ndef _(one): return 21",
+    "TABLE['k'] = lambda: 21",
+    "def f(): return 21\nregister(lambda: f())",
+    "def f(): ...\ndef g(): ...\nTABLE[21], TABLE[43 - 21] = f, g",
+    "NS = [21]\nALL += [lambda n=n: n for n in NS]",
+    "NS = [21]\nALL += [lambda: n for n in NS]",
+    "register(times(21))",
+    "register(functools.partial(max, 21))",
+    "def f(x): return 21\nregister(functools.partial(f, x=1))",
+    "register(Rule(21).apply)",
+    "class A:\n @classmethod\n def f(cls): return 21\nregister(A.f)",
+    "class A:\n class B: n = 21\nregister(A.B)",
+    "register(Rule(21))",
+    "register(Rule(Rule({'é', 'b', 21})))",
+    "class A:\n def f(self): return 21\nregister(A())",
+    "class A: __slots__ = ('n',)\nregister(A()).n = 21",
+    "class A(dict): n = 21\nregister(A())",
+    "class E(enum.Enum): A = 21\nregister(E.A)",
+    "E = enum.Enum('E', 'A B')\nregister(E(21 - 20))",
+    "register(collections.namedtuple('P', 'a b')(21, 43 - 21))",
+    "register(re.compile('a{21}'))",
+    "register(datetime.date(2020, 1, 21))",
+    "register(types.SimpleNamespace(n=21))",
+    "register([calendar.MONDAY, calendar.SUNDAY][21 % 2])",
+    "register([operator.add, operator.sub][21 % 2])",
+    "BOOK.add('k', lambda: 21)",
+    "BOOK.add('k', Rule(21))",
+    "SETTINGS.fees.append(21)",
+    "def f(): return 21\nregister(sys.modules[__name__])",
+    "WEB = [Rule(n) for n in range(21)]\nfor one in WEB: one.others = WEB[:]\nALL += WEB",
+]
+
+
+def with_plugin(source):
+    head = "import calendar, collections, datetime, enum, operator, os, re, sys, types\nfrom .core import *\n"
+    return FILES | {"sealed/core.py": CORE, "sealed/main.py": USER, "sealed/plugin.py": head + source}
+
+
+@pytest.mark.parametrize("entry", ENTRIES)
+def test_an_edit_of_what_another_module_registers_is_noticed(seal, entry):
+    files = with_plugin(entry)
+    before = seal(files=files)
+    assert before == seal("from .core", "# A comment.\n\nfrom .core", files)
+    assert changed(before, seal("21", "22", files))
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        "ALL.reverse()",
+        "BOOK.get(5)",
+        "ALL[0].twice",
+        "ALL[1](5)",
+        "ALL[2](5)",
+        "show(5)",
+        "SETTINGS.hosts.append('here')",
+        "BOOK.pid = os.getpid()",
+        "def unused(): ...",
+    ],
+)
+def test_order_caches_and_unused_settings_keep_a_seal(seal, more):
+    source = "ALL += [Rule(1), memoized(abs), functools.cache(times(2))]\n"
+    assert seal(files=with_plugin(source)) == seal(files=with_plugin(source + more))
+
+
+def test_a_librarys_enum_is_sealed_as_its_plain_value(seal):
+    """The constants of ``calendar`` are ints until Python 3.11."""
+    enums = with_plugin("import http\nALL += [http.HTTPStatus.OK, http.HTTPMethod.GET, calendar.SUNDAY]")
+    assert seal(files=enums) == seal(files=with_plugin("ALL += [200, 'GET', 6]"))
+
+
+def test_the_seals_of_registries_are_the_same_in_every_release_and_on_every_python(seal):
+    seals = [seal(files=with_plugin(entry)) for entry in ENTRIES]
+    assert hashlib.sha256(ascii(seals).encode()).hexdigest()[:12] == "7e93dcce485e"
+
+
+@pytest.mark.parametrize(
+    ("source", "is_refused"), [("@register\ndef f(x): assert x", True), ("def unused(x): assert x", False)]
+)
+def test_a_process_that_drops_a_reachable_assert_refuses_the_class(seal, source, is_refused):
+    seal(files=with_plugin(source))
+    script = f"from {load.__module__} import load; load('sealed.main')"
+    environment = os.environ | {"PYTHONOPTIMIZE": "1"}
+    done = subprocess.run(
+        [sys.executable, "-c", script],
+        cwd=sys.path[0],
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, "sealed.plugin.f uses assert" in done.stderr) == (is_refused, is_refused)

@@ -1,0 +1,182 @@
+"""Reads what a sealed name holds after the import, for ``machine_seals.py``: the data in its containers, and
+the code among them, whichever module has put them there.
+
+Data outside a container do not count, because the statement that binds the name covers them, and an object
+may also hold a host's settings. No result may depend on ids, hash seeds, or the version of Python.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import sys
+from collections import ChainMap, deque
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from fractions import Fraction
+from functools import cached_property, partial
+from inspect import getattr_static
+from types import (
+    BuiltinFunctionType,
+    FunctionType,
+    MappingProxyType,
+    MethodDescriptorType,
+    MethodType,
+    ModuleType,
+    SimpleNamespace,
+)
+from typing import Any, Final
+from uuid import UUID
+from weakref import WeakValueDictionary
+
+_MAPPINGS: Final = (ChainMap, dict, MappingProxyType, WeakValueDictionary)
+_CONTAINERS: Final = (*_MAPPINGS, deque, frozenset, list, set, tuple)
+_NAMED: Final = (BuiltinFunctionType, FunctionType, MethodDescriptorType, type)
+_SCALARS: Final = (bool, bytes, Decimal, float, int, str, timedelta, type(None))
+_PRINTED: Final = (complex, date, Fraction, range, time, UUID)
+_PLAIN_BASES: Final = frozenset(("abc", "builtins", "collections", "collections.abc", "typing"))
+"""The classes of these modules give an instance no private attributes."""
+_CACHE: Final = re.compile(r"(cache|memo)$", re.IGNORECASE)
+_DEPTH_MAX: Final = 24
+"""Ends cycles at a place that does not depend on where the walk has entered them."""
+_TEXT_MAX: Final = 1000
+
+
+class Contents:
+    """Writes values as text, and collects the code in them. ``home`` is the state machine's module."""
+
+    def __init__(self, home: str, is_project: Callable[[str], bool]) -> None:
+        self.names: Final[set[tuple[str, tuple[str, ...]]]] = set()
+        """The project's classes and modules, each as a module and a name in it."""
+        self.lines: Final[set[tuple[str, int]]] = set()
+        """The project's functions, each as a module and a line. A lambda has no name to look up."""
+        self._home: Final = home
+        self._is_project: Final = is_project
+        self._written: Final[dict[tuple[int, int], tuple[object, str]]] = {}
+
+    def held(self, name: str, value: object, attributes: tuple[str, ...] = ()) -> Iterator[str]:
+        """Yields a text for each outermost container in the value of ``name``, or in the part of it that
+        ``attributes`` select."""
+        waiting = deque([] if _CACHE.search(name) else [("", value, attributes)])
+        seen: dict[int, object] = {}
+        while waiting:
+            path, one, rest = waiting.popleft()
+            if issubclass(type(one), _CONTAINERS):
+                yield path + self._text(one, 0)
+            elif id(one) not in seen and not issubclass(type(one), (Enum, ModuleType)):
+                seen[id(one)] = one
+                parts = self._parts(one)
+                keys = rest[:1] if rest and rest[0] in parts else sorted(parts)
+                waiting += [
+                    (f"{path}.{key}", parts[key], rest[1:] if key in rest[:1] else ()) for key in keys
+                ]
+
+    def _text(self, value: Any, depth: int) -> str:
+        kind = type(value)
+        if kind in _SCALARS:
+            return ascii(value)
+        if depth == _DEPTH_MAX:
+            return "?"
+        if (id(value), depth) not in self._written:
+            text = self._label(value)
+            if issubclass(kind, _CONTAINERS):
+                # The order does not count: it may come from a set, or from the order of imports.
+                items = value.items() if issubclass(kind, _MAPPINGS) else [(one,) for one in value]
+                texts = [":".join([self._text(one, depth + 1) for one in item]) for item in items]
+                text += f"[{','.join(sorted(texts))}]"
+            for name, part in sorted(self._parts(value).items()):
+                text += f"({name}={self._text(part, depth + 1)})"
+            if len(text) > _TEXT_MAX:
+                text = hashlib.sha256(ascii(text).encode()).hexdigest()
+            self._written[id(value), depth] = value, text or "?"  # The value keeps its id in use.
+        return self._written[id(value), depth][1]
+
+    def _label(self, value: Any) -> str:
+        """Writes what a value is, without its elements and parts."""
+        kind = type(value)
+        if issubclass(kind, _NAMED):
+            return self._name(value.__module__ if hasattr(value, "__module__") else "", value.__qualname__)
+        if issubclass(kind, ModuleType):
+            if self._is_project(value.__name__):
+                self.names.add((value.__name__, ()))
+            return self._name(value.__name__, "")
+        label = self._label(kind) if self._is_project(kind.__module__) else ""
+        for plain in (bytes, float, int, str):  # A library's int may be an IntEnum in the next Python.
+            if issubclass(kind, plain):
+                return label + plain.__repr__(value).encode("ascii", "backslashreplace").decode()
+        if issubclass(kind, Enum):
+            return f"{label}.{value.name}"
+        if kind is re.Pattern:
+            return ascii((value.pattern, value.flags))
+        return str(value) if issubclass(kind, _PRINTED) and not label else label
+
+    def _name(self, module: object, qualified: str) -> str:
+        """Names code without the parts that libraries and Pythons change, such as ``<listcomp>``."""
+        first = str(module or "builtins").partition(".")[0]
+        names = [one for one in qualified.split(".") if not one.startswith("<")]
+        if first in sys.stdlib_module_names:
+            return "".join(names[-1:])
+        place = str(module) if first == self._home.partition(".")[0] else first
+        return ".".join(["" if module == self._home else place, *names])
+
+    def _parts(self, value: Any) -> dict[str, object]:
+        """Notes the code of a value, and returns what it holds besides elements."""
+        kind = type(value)
+        parts: dict[str, object] = {}
+        owner = value if issubclass(kind, type) else kind
+        if is_own := self._is_project(owner.__module__):
+            self.names.add((owner.__module__, (owner.__qualname__.partition(".")[0],)))
+        if issubclass(kind, (Enum, ModuleType, type)):
+            return parts
+        if kind is FunctionType:
+            parts = self._function_parts(value)
+        elif kind is MethodType:
+            parts = {"function": value.__func__, "self": value.__self__}
+        elif kind is BuiltinFunctionType and issubclass(
+            type(value.__self__), (*_CONTAINERS, re.Pattern, str)
+        ):
+            parts = {"self": value.__self__}
+        elif kind in (classmethod, staticmethod):
+            parts = {"function": value.__func__}
+        elif issubclass(kind, partial):
+            parts = {"function": value.func, **{str(at): one for at, one in enumerate(value.args)}}
+            parts |= {f"{name}=": one for name, one in value.keywords.items()}
+        elif issubclass(kind, tuple):
+            parts = dict(zip(getattr(kind, "_fields", ()), value, strict=False))
+        elif is_own or kind is SimpleNamespace:
+            parts = self._attributes(value)
+        elif (wrapped := getattr_static(value, "__wrapped__", None)) is not None:
+            parts = {"__wrapped__": wrapped}
+        return {name: one for name, one in parts.items() if not _CACHE.search(name)}
+
+    def _function_parts(self, function: FunctionType) -> dict[str, object]:
+        # A decorator copies __module__ to its wrapper, so only the globals tell where the code is.
+        module, code, own = function.__globals__.get("__name__", ""), function.__code__, vars(function)
+        if not self._is_project(module) or code.co_filename != function.__globals__.get("__file__"):
+            return {name: own[name] for name in ("__wrapped__", "registry") if name in own}  # singledispatch
+        self.lines.add((module, code.co_firstlineno))
+        arguments = reversed(code.co_varnames[: code.co_argcount])
+        parts = dict(zip(arguments, reversed(function.__defaults__ or ()), strict=False))
+        parts |= function.__kwdefaults__ or {}
+        for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+            with suppress(ValueError):  # The variable has no value.
+                parts[name] = cell.cell_contents
+        return parts | self._attributes(function)
+
+    def _attributes(self, value: object) -> dict[str, object]:
+        """The attributes of an object, without those that Python or a library keeps there."""
+        kind = type(value)
+        state: Any = object.__getstate__(value)
+        own, slots = state if isinstance(state, tuple) else (state, None)
+        is_plain = kind is not FunctionType and all(
+            one.__module__ in _PLAIN_BASES or self._is_project(one.__module__) for one in kind.__mro__
+        )
+        return {
+            name: one
+            for name, one in {**(own or {}), **(slots or {})}.items()
+            if name == "__wrapped__" or not name.startswith("__" if is_plain else "_")
+            if not isinstance(getattr_static(kind, name, None), cached_property)
+        }
