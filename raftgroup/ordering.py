@@ -539,6 +539,26 @@ class Ordering:
         Each of them has that entry, or is being sent a snapshot that includes it. Members whose snapshot has
         not begun are ignored."""
 
+    # --- The sequencer, in a protocol that has one --------------------------------------------------
+
+    @property
+    def sequencer(self) -> ReplicaId:
+        """On a leader: the member that assigns log indexes, if the protocol has one. Else ``NOBODY``."""
+        return NOBODY
+
+    def avoid_sequencers(self, members: frozenset[ReplicaId]) -> None:
+        """Names the members that must not become the sequencer of a term that this replica leads. If this
+        replica is among them, it also declines that role in the terms of other leaders."""
+        return
+
+    def replace_sequencer(self) -> None:
+        """On a leader: begins a new term, to choose the sequencer again."""
+        return
+
+    def give_up_sequencing(self) -> None:
+        """On a follower: asks the leader to replace this replica at once if it is the sequencer."""
+        return
+
     # --- For many groups on a node. A protocol works without these ----------------------------------
 
     @property

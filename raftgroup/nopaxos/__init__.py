@@ -28,4 +28,7 @@ FETCHED         previous slot                          own       ``entries``, or
 
 *First* is the slot of the empty entry with which the view begins. A SUBMIT with ``reject`` asks for
 an ORDERED whose entries have no data. Leaders of the first release with NOPaxos need the data.
+
+A VIEW_REPORT with ``reject`` declines the role of sequencer. Older releases ignore that, which is safe: only
+the leader knows who the sequencer is, and any one member may be it, even the leader.
 """

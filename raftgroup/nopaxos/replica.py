@@ -106,7 +106,7 @@ class NoPaxosReplica(Ordering):
             last=s.log.last,
             match={p.id: p.match for p in members},
             snapshot_needed=tuple(p.id for p in members if p.needs_snapshot),
-            sequencer=NOBODY if s.leading is None else s.leading.sequencer,
+            sequencer=self.sequencer,
         )
 
     def tick(self, number: int | None = None) -> None:
@@ -288,6 +288,24 @@ class NoPaxosReplica(Ordering):
         peers = [] if lead is None else [p for p in lead.peers if p.id in members]
         needed = [p.snapshot or p.match for p in peers if p.snapshot or not p.needs_snapshot]
         return min(needed, default=self.last_index)
+
+    @property
+    def sequencer(self) -> ReplicaId:
+        lead = self._state.leading
+        return NOBODY if lead is None else lead.sequencer
+
+    def avoid_sequencers(self, members: frozenset[ReplicaId]) -> None:
+        self._state.avoided = members
+
+    def replace_sequencer(self) -> None:
+        s = self._state
+        if s.leading is not None:
+            views.change_view(s, s.leading.sequencer)
+
+    def give_up_sequencing(self) -> None:
+        s = self._state
+        if s.leader not in (NOBODY, s.id):
+            s.messages.append(Message(MessageKind.SUSPECT, s.id, s.leader, Term(0), reject=True))
 
     def _member(self, replica: ReplicaId) -> Member | None:
         lead = self._state.leading

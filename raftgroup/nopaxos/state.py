@@ -41,6 +41,8 @@ class Report(NamedTuple):
     that of the view's leader. Later slots came from the sequencer. Invariant: ``commit <= firm <= last``."""
     last: Index
     commit: Index
+    declines: bool = False
+    """Whether the replica asks not to become the sequencer."""
 
 
 class Member:
@@ -159,6 +161,7 @@ class State(CommonState):
     __slots__ = (
         "acknowledge",
         "agreed",
+        "avoided",
         "counter",
         "failures",
         "fetched",
@@ -247,8 +250,10 @@ class State(CommonState):
         """The slot after which this replica last sent entries to a candidate, and the tick until which those
         entries count as in flight."""
         self.shunned = NOBODY
-        """The sequencer that has failed. The candidate asks it for its report last, because the first voter
-        to report becomes the next sequencer."""
+        """The sequencer that is being replaced. The candidate asks it for its report last, because the first
+        voter to report becomes the next sequencer."""
+        self.avoided: frozenset[ReplicaId] = frozenset()
+        """The members that should not be a sequencer, as the driver has named them."""
 
 
 def become_follower(s: State) -> None:

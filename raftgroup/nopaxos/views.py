@@ -97,8 +97,8 @@ def on_timeout_now(s: State, m: Message) -> None:
 
 def change_view(s: State, shunned: ReplicaId = NOBODY) -> None:
     """Begins a view change with this replica as the candidate. A replica that is no voter becomes a follower
-    instead. ``shunned`` is a member that has failed as the sequencer, which assigns log indexes, and should
-    not get that role again."""
+    instead. ``shunned`` is the previous sequencer, which assigns log indexes, if it should not get that role
+    again."""
     if s.id in s.voters:
         _become_candidate(s, shunned)
     else:
@@ -142,6 +142,7 @@ def on_view_request(s: State, m: Message) -> None:
                 log_term=own.view,
                 commit=own.commit,
                 hint=own.firm,
+                reject=s.id in s.avoided,
             )
         )
 
@@ -150,7 +151,7 @@ def on_view_report(s: State, m: Message) -> None:
     """On a candidate: records a voter's report of its log, and continues the view change."""
     if s.role == Role.CANDIDATE and m.sender not in s.reports:
         s.term_unsynced = False  # The request left after a sync.
-        s.reports[m.sender] = Report(m.log_term, m.hint, m.index, m.commit)
+        s.reports[m.sender] = Report(m.log_term, m.hint, m.index, m.commit, m.reject)
         proceed(s)
 
 
@@ -228,11 +229,25 @@ def on_fetched(s: State, m: Message) -> None:
         send(s, Message(MessageKind.TIMEOUT_NOW, s.id, m.sender, s.term))
 
 
+def _choose_sequencer(s: State) -> ReplicaId:
+    """Returns the first voter that has answered the candidate, and neither is avoided nor declines.
+
+    If there is none, the candidate takes the role itself, rather than wait for a voter that may be down. So
+    one view change always gets rid of an avoided sequencer. A candidate that is no voter cannot do that,
+    because it hands its leadership to the sequencer.
+    """
+    voters = [voter for voter in s.reports if voter in s.membership.incoming]
+    for voter in voters:
+        if voter not in s.avoided and not s.reports[voter].declines:
+            return voter
+    return voters[0] if voters and s.id not in s.voters else s.id
+
+
 def _lead(s: State) -> None:
-    """Makes the candidate the leader of its view. The voter that answered the candidate first becomes the
-    sequencer, the member that assigns log indexes."""
+    """Makes the candidate the leader of its view, and chooses the sequencer, the member that assigns log
+    indexes."""
     first = Index(s.log.last + 1)
-    sequencer = next((voter for voter in s.reports if voter in s.membership.incoming), s.id)
+    sequencer = _choose_sequencer(s)
     lead = s.leading = Leading(s.id, sorted(members_of(s.membership) | {s.id}), sequencer, first)
     s.role, s.leader, s.goal = Role.LEADER, s.id, Index(0)
     s.elapsed = s.failures = s.hurry = s.skipped = 0

@@ -132,6 +132,8 @@ class Replica(ReplicaState):
     """Slots that the group owns."""
     reads: NotRequired[int]
     """Reads that the replica has answered since it was opened."""
+    sequencer: NotRequired[int]
+    """On the leader of a NOPaxos group: the number of the sequencer's node."""
 
 
 class IncomingCopy(TypedDict):

@@ -334,6 +334,7 @@ class Engine:
         self._jobs.members.changed(driver)
         self.snapshots.receiver.opened(stored)
         self._elections.opened(driver)
+        self.leaderships.opened(driver)
 
     def _closed(self, driver: GroupDriver) -> None:
         group = driver.group
@@ -641,6 +642,7 @@ class Engine:
         self._serving.access.refresh(now_ms)
         self._replicas.state_changed(now_ms)
         self._elections.state_changed(self.cluster)
+        self.leaderships.state_changed()
         self._jobs.members.state_changed(self.placement.changed)
         self.moves.state_changed()
 

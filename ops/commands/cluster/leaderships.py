@@ -25,6 +25,7 @@ from quorate.shards.engine.health.readiness import is_unfit
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.observer import Observer
 from quorate.shards.replica.system.hosts import host_of_node
+from quorate.shards.replica.system.orderings import NOPAXOS
 
 LOOK_S: Final = 0.25
 ANSWER_S: Final = 4.0
@@ -57,7 +58,8 @@ async def move_leaderships(client: Client) -> Cluster:
 
 
 async def until_drained(client: Client, host: str) -> list[int]:
-    """Waits until a drained host leads only groups that no other node can lead, and returns those."""
+    """Waits until a drained host leads only groups that no other node can lead, and returns those. With
+    NOPaxos, it also waits until the host is the sequencer of no other group."""
     observer, total = Observer(SessionIds()), 0
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
@@ -67,16 +69,22 @@ async def until_drained(client: Client, host: str) -> list[int]:
                 own = [node for node in cluster["nodes"] if host_of_node(node["name"]) == host]
                 if own and not any(node.get("drained") for node in own):
                     raise Failure(f"{host} was undrained meanwhile")
-                led = _led_by({node["node"] for node in own}, answers)
+                ids = {node["node"] for node in own}
+                led, sequenced = _led_by(ids, answers), _sequenced_by(ids, answers, {*nodes} - {*answers})
                 left = [
                     group for group in led if _heirs(cluster, answers, group) & {*replicas.get(group, ())}
                 ]
-                total = max(total, len(left))
-                progress.reached(total - len(left), total)
+                total = max(total, len(left) + len(sequenced))
+                progress.reached(total - len(left) - len(sequenced), total)
                 if any(node["connected"] and node["node"] not in answers for node in own):
                     progress.doing(f"waiting for an answer from {host}; see `quorate status`")
                 elif left:
                     progress.doing(f"{host} still leads group {left[0]}; see `quorate status` if that lasts")
+                elif sequenced:
+                    progress.doing(
+                        f"{host} may still be the sequencer of group {sequenced[0]}; see `quorate status` if "
+                        "that lasts"
+                    )
                 else:
                     return led
             await trio.sleep(LOOK_S)
@@ -123,6 +131,18 @@ def _led_by(nodes: set[int], answers: Mapping[int, NodeObservation]) -> list[int
     """The groups that these nodes say they lead."""
     replicas = [replica for node in nodes if node in answers for replica in answers[node]["status"]["groups"]]
     return sorted({replica["group"] for replica in replicas if replica["role"] == "leader"})
+
+
+def _sequenced_by(nodes: set[int], answers: Mapping[int, NodeObservation], silent: set[int]) -> list[int]:
+    """The NOPaxos groups that other nodes lead, and whose sequencer may be on one of ``nodes``. Only a leader
+    knows its sequencer, so the groups of the leaders that are ``silent`` count too."""
+    groups: set[int] = set()
+    for node, answer in answers.items():
+        if answer["status"].get("ordering") == NOPAXOS:
+            for replica in answer["status"]["groups"]:
+                if replica["leader"] in silent if node in nodes else replica.get("sequencer") in nodes:
+                    groups.add(replica["group"])
+    return sorted(groups - {SYSTEM_GROUP})
 
 
 def _heirs(cluster: Cluster, answers: Mapping[int, NodeObservation], group: int) -> set[int]:

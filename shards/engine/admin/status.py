@@ -127,11 +127,17 @@ class Status:
 
     def _shown_groups(self) -> list[GroupId]:
         """Returns the groups that the status lists, in order. A drained node prefers those that it still
-        leads, because ``quorate member drain`` waits until it lists none."""
-        groups = self._groups
+        leads, and any leader those with a drained sequencer, because ``quorate member drain`` waits until
+        none is listed."""
+        groups, drained = self._groups, drained_nodes(self._cluster.state)
         ranked = sorted(groups)
-        if self._node in drained_nodes(self._cluster.state):
-            ranked.sort(key=lambda group: group != SYSTEM_GROUP and not groups[group].leads)
+        if drained:
+            awaited = {
+                group
+                for group, driver in groups.items()
+                if driver.leads and (self._node in drained or driver.leadership.sequencer_node in drained)
+            }
+            ranked.sort(key=lambda group: group != SYSTEM_GROUP and group not in awaited)
         return sorted(ranked[:GROUPS_SHOWN_MAX])
 
     def _placements(self) -> tuple[dict[str, list[int]], list[int]]:
@@ -173,7 +179,7 @@ class Status:
     def _describe_group(self, driver: GroupDriver, slots: int) -> Replica:
         status = driver.replica.status()
         revision, sessions, memory_bytes = driver.applying.summary()
-        return {
+        described: Replica = {
             "group": driver.group,
             "replica": status.id,
             "role": ROLES[status.role],
@@ -190,6 +196,10 @@ class Status:
             "slots": slots,
             "reads": driver.reads.answered_as_leader + driver.reads.answered_as_any,
         }
+        sequencer = driver.leadership.sequencer_node
+        if sequencer is not None:
+            described["sequencer"] = sequencer
+        return described
 
     def _alarms(self) -> list[Alarm]:
         alarms: list[Alarm] = []

@@ -12,7 +12,8 @@ While the balancer is paused, leaderships stay where they are, except in the fol
 A node that is being removed is never the preferred node. It hands over several groups a second, to any other
 voter. So does a node whose disk is full. A node with a cut link hands over to better connected nodes. A
 drained node hands over to nodes that would keep the group, and other nodes choose it last. If the balancer
-rather than an administrator has drained it, it hands nothing over during a pause.
+rather than an administrator has drained it, it hands nothing over during a pause. With NOPaxos, all these
+nodes also lose the role of sequencer (``sequencers.py``).
 
 Before a planned stop, ``Driver.hand_over`` (``shards/node/driver.py``) calls :meth:`LeaderBalancer.leave`,
 and waits until no group is left to hand over, at most for ``HAND_OVER_S``. Rounds go on meanwhile. Peers are
@@ -26,8 +27,10 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.jobs.sequencers import Sequencers
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.system.drains import MANUAL, drained_nodes
+from quorate.shards.replica.system.drains import MANUAL, SLOW, drained_nodes
+from quorate.shards.replica.system.orderings import NOPAXOS, ordering_of
 from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
 
 _PAUSE_MS: Final = 10_000
@@ -58,8 +61,9 @@ class LeaderBalancer:
         self._sends_snapshot_to: Final = sends_snapshot_to
         self._settings: Final = context.settings
         self._disk: Final = context.disk
+        self._sequencers: Final = Sequencers(context)
         self._leaving = False
-        self._next_ms = 0
+        self._now_ms = self._next_ms = 0
         self._pass = 0
         self._elsewhere: dict[GroupId, tuple[int, int]] = {}
         """The groups that this node leads but that probably prefer another leader. Each has its term, and the
@@ -81,10 +85,21 @@ class LeaderBalancer:
         return leaderships to the peer, even where it is the preferred leader."""
         self._cut_until_ms[node] = now_ms + _CUT_MS
 
+    def opened(self, driver: GroupDriver) -> None:
+        """Tells a newly opened replica which members should not become its sequencer."""
+        self._sequencers.tell(driver)
+
+    def state_changed(self) -> None:
+        """Handles a new cluster state, which may drain or remove nodes."""
+        self._drained = drained_nodes(self._cluster.state)
+        self._avoid_sequencers()
+
     def leave(self) -> None:
         """Prepares to stop: from now on the node hands over all its leaderships at once."""
         self._leaving = True
-        self._drained = drained_nodes(self._cluster.state)
+        if self._has_sequencers:
+            self._avoid_sequencers()
+            self._sequencers.leave()
         self._transfer_all()
 
     @property
@@ -105,12 +120,13 @@ class LeaderBalancer:
     def tick(self, now_ms: int) -> None:
         """Hands some leaderships to other nodes if this node should not lead, for example because it is
         stopping or its disk is full. Otherwise it periodically returns groups to their preferred leaders."""
+        self._now_ms = now_ms
         if self._leaving:
             self._transfer_all()
         elif now_ms >= self._next_ms:
             self._next_ms = now_ms + self._settings.balance_interval_ms
             self._note_peers(now_ms)
-            self._drained = drained_nodes(self._cluster.state)
+            self._avoid_sequencers()
             if self._is_removed:
                 self._transfer_some(self._working)
             elif self._disk.shortage:
@@ -122,6 +138,22 @@ class LeaderBalancer:
                     self._drain(now_ms)
             elif not self._is_paused:
                 self._transfer_due(now_ms)
+            staying = [node for node, why in self._drained.items() if why == SLOW and self._is_paused]
+            self._sequencers.replace(LEAVING_TRANSFERS, staying)
+
+    @property
+    def _has_sequencers(self) -> bool:
+        cluster = self._cluster.state
+        return cluster is not None and ordering_of(cluster) == NOPAXOS
+
+    def _avoid_sequencers(self) -> None:
+        """Keeps each node that would not keep a leadership from becoming a sequencer."""
+        cluster = self._cluster.state
+        if cluster is not None and self._has_sequencers:
+            unfit = [node for node in cluster.members if not self._would_keep(self._now_ms, node)]
+            if self._leaving or self._disk.shortage or self.heirs:
+                unfit.append(self._node)
+            self._sequencers.avoid(frozenset(unfit))
 
     @property
     def _is_paused(self) -> bool:

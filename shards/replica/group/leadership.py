@@ -40,6 +40,11 @@ class Leadership:
         """The leader's node, if it is known."""
         return self.nodes.get(self._replica.leader)
 
+    @property
+    def sequencer_node(self) -> NodeId | None:
+        """The node of the group's sequencer, if the replica here leads and its protocol has one."""
+        return self.nodes.get(self._replica.sequencer)
+
     def has_inherited(self, applied: Index) -> bool:
         """Whether the local replica leads, and has applied all entries that previous leaders logged.
         ``applied`` is its applied index."""

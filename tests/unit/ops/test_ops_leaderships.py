@@ -1,4 +1,4 @@
-"""``member ls`` and ``rebalance`` on a cluster that answers only some of their requests."""
+"""``member ls``, ``member drain`` and ``rebalance`` on a cluster that answers only some of their requests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.ops.commands.cluster import balancing
-from quorate.ops.commands.cluster.leaderships import count_led
+from quorate.ops.commands.cluster.leaderships import count_led, until_drained
 from quorate.primitives.errors import OutcomeUnknown
 from quorate.router.client.client import Client
 
@@ -76,3 +76,38 @@ async def test_a_rebalance_asks_nothing_more_once_it_has_seen_its_end(autojump_c
     nodes = Nodes((1, 2, 3))
     await balancing._even(cast(Client, nodes))
     assert nodes.asked.count("cluster") == 2  # One shows that the slots rest, and one that the leaders do.
+
+
+class Sequenced(Nodes):
+    """Node 1 leads group 1, and node 2 is drained. Each look at node 1 finds the next of ``sequencers``:
+    a node, 0 if the status names none, or None if node 1 does not answer."""
+
+    def __init__(self, ordering: str, sequencers: list[int | None]) -> None:
+        self.ordering, self.sequencers = ordering, sequencers
+
+    async def admin(self, operation: str, node: int = 0, *_: object) -> Any:
+        if operation == "cluster":
+            return {**CLUSTER, "nodes": [{**one, "drained": one["node"] == 2} for one in NODES]}
+        sequencer = self.sequencers.pop(0) if node == 1 else 0
+        if sequencer is None:
+            await trio.sleep_forever()
+        replica = {"group": 1, "leader": 1, "role": "leader" if node == 1 else "follower"}
+        status = {
+            "ordering": self.ordering,
+            "groups": [replica | ({"sequencer": sequencer} if sequencer else {})],
+        }
+        return {"status": status, "waiting": [], "journal": {"boot": "", "last": 0}}
+
+    async def shard_map(self) -> Any:
+        return SimpleNamespace(groups={1: SimpleNamespace(replicas=[(1, 1), (2, 2), (3, 3)])})
+
+
+@pytest.mark.parametrize(
+    ("ordering", "sequencers"), [("nopaxos", [2, None, 2, 3]), ("nopaxos", [0]), ("raft", [None])]
+)
+async def test_a_drain_waits_until_the_leaders_name_other_sequencers(
+    ordering: str, sequencers: list[int | None], autojump_clock: MockClock
+) -> None:
+    nodes = Sequenced(ordering, list(sequencers))
+    assert await until_drained(cast(Client, nodes), "n2") == []
+    assert not nodes.sequencers

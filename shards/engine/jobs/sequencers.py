@@ -1,0 +1,81 @@
+"""Keeps the sequencers of NOPaxos groups off the nodes that should not lead.
+
+Every write passes through its group's sequencer, so a slow sequencer does as much harm as a slow leader.
+``leader_balancer.py`` decides which nodes are *unfit* to lead. Each replica learns which members they run,
+since any voter may begin the next view, and chooses that view's sequencer among the others.
+
+A leader whose sequencer becomes unfit begins a new view. One view is enough, because a leader that finds no
+fit follower is its own sequencer. The role does not move back when the node is fit again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from typing import Final
+
+from quorate.primitives.wire.ids import NodeId
+from quorate.raftgroup.quorum import Vote, joint_vote
+from quorate.shards.engine.context import NodeContext
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.surroundings import Shortage
+
+
+class Sequencers:
+    """Tells this node's replicas which sequencers to avoid, and replaces those of the groups led here."""
+
+    def __init__(self, context: NodeContext) -> None:
+        self._node: Final = context.node
+        self._groups: Final = context.groups
+        self._working: Final = context.working_peers
+        self._disk: Final = context.disk
+        self._unfit: frozenset[NodeId] = frozenset()
+
+    def avoid(self, unfit: frozenset[NodeId]) -> None:
+        """Keeps the nodes ``unfit`` from becoming sequencers. Call it regularly, since groups get new
+        members."""
+        if unfit or self._unfit:
+            self._unfit = unfit
+            for driver in self._groups.all.values():
+                self.tell(driver)
+
+    def tell(self, driver: GroupDriver) -> None:
+        """Tells a replica which members of its group are on unfit nodes."""
+        members = [member for member, node in driver.leadership.nodes.items() if node in self._unfit]
+        driver.replica.avoid_sequencers(frozenset(members))
+
+    def replace(self, count: int, staying: Container[NodeId]) -> None:
+        """Begins a new view in up to ``count`` groups that are led here and whose sequencer is on another
+        node that is unfit. Sequencers on the nodes ``staying`` keep their role."""
+        if not self._unfit:
+            return
+        for driver in self._groups.all.values():
+            node = driver.leadership.sequencer_node
+            if node is None or node == self._node or node not in self._unfit or node in staying:
+                continue
+            if count and self._may_change_view(driver):
+                driver.replica.replace_sequencer()
+                self._groups.touch(driver)
+                count -= 1
+
+    def leave(self) -> None:
+        """Asks the leaders to replace this node as their sequencer, because it is about to stop."""
+        for driver in self._groups.all.values():
+            if not driver.leads and not driver.is_sidelined:
+                driver.replica.give_up_sequencing()
+                self._groups.touch(driver)
+
+    def _may_change_view(self, driver: GroupDriver) -> bool:
+        """Whether a group that is led here can begin a new view now. A view serves not even reads until the
+        leader and a majority have logged its first entry. And requests that wait for a move of slots should
+        not wait longer."""
+        replica, leadership = driver.replica, driver.leadership
+        if replica.is_handing_over or driver.intake.held.slots or self._disk.shortage == Shortage.SEVERE:
+            return False
+        can_log = {
+            member: node in self._working
+            and self._disk.of_peers.get(node) != Shortage.SEVERE
+            and leadership.has_answered(node)
+            for member, node in leadership.nodes.items()
+        }
+        can_log[replica.id] = True
+        return joint_vote(replica.membership, can_log) == Vote.WON
