@@ -1,5 +1,5 @@
-"""Logs that the client reaches no node, because its calls wait meanwhile and the program would seem to hang,
-and that new certificates cannot be used."""
+"""Logs that the client reaches no node or no leader of a group, because its calls wait meanwhile and the
+program would seem to hang. Also logs that new certificates cannot be used."""
 
 from __future__ import annotations
 
@@ -121,6 +121,12 @@ class Outages:
         if is_due and self._tell is not None:
             self._reported_ms = now_ms
             self._tell(Outage(failures, (now_ms - since_ms) / 1000, self._was_connected))
+
+    def waited(self, warnings: list[str]) -> None:
+        """Calls have waited long for groups. Logs that, unless the client reports outages in its own way."""
+        if self._tell is log_outage:
+            for text in warnings:
+                warn(text)
 
     def ended(self, now_ms: int) -> None:
         """A node is connected."""

@@ -18,6 +18,7 @@ The other modules:
 - ``reads.py``: follower reads
 - ``streams.py``, ``held_answers.py``: a watch's buffers, and answers that wait for events
 - ``connections.py``, ``routes.py``, ``cluster.py``: connections, the route to each group, and the shard map
+- ``waits.py``: which groups calls wait for, for warnings and timeouts
 - ``denials.py``: retrying when the cluster refuses the client's token
 - ``node_requests.py``: status and admin requests, which any node answers
 - ``settings.py``: timeouts, size limits and backoff

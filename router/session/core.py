@@ -42,6 +42,7 @@ from quorate.router.session.registrations import RegistrationState
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.settings import Random, SessionSettings, doubled_ms
 from quorate.router.session.streams import SessionWatch
+from quorate.router.session.waits import OVER_MS, GroupWaits, without_leader
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import JOINS, MOVES, decode_welcome
@@ -139,6 +140,8 @@ class SessionCore:
         longer after each repetition."""
         self.delivered: Callable[[int], int] | None = None
         """Set by the driver: how many bytes of a connection its node has acknowledged; 0 if unknown."""
+        self.waits: Final = GroupWaits()
+        """The groups that calls wait for."""
         self._attempts = 0
         self._crowded: Final = CrowdedSlots()
         self._closing = False
@@ -581,8 +584,10 @@ class SessionCore:
         ):
             self._misrouted(now_ms, link, group, call, answer)
         else:
-            if code <= Code.CONDITION:
-                group.seen_leader = True
+            if code <= Code.CONDITION and (answer.revision or call.type != Type.CATALOG):
+                group.seen_leader = True  # Only a lookup is answered without a leader, with revision 0.
+                if self.waits.by_reason:
+                    self.waits.served(now_ms, group.group)
             is_quiet = call.kind <= CallKind.QUERY and not group.backoff.tries
             group.answered(now_ms, call, answer)
             if is_quiet and not group.has_work:
@@ -607,8 +612,12 @@ class SessionCore:
         if code == Code.WRONG_SLOT and is_of_slot and call.slot != GROUP_SLOT:
             if link.node_id != routes.leaders.get(group.group):
                 routes.avoid(now_ms, group.group, link)  # This node's shard map may be out of date.
-            group.slot_refused(now_ms, call)
-            self._connections.ask_map(now_ms, link)
+            if answer.result:  # The slot has not moved. The text names the group that the call needs.
+                group.slot_waits(now_ms, call)
+                self.waits.note(now_ms, answer.result.decode(errors="replace"))
+            else:
+                group.slot_refused(now_ms, call)
+                self._connections.ask_map(now_ms, link)
             return
         at_once = False
         if code == Code.NOT_LEADER:
@@ -623,6 +632,10 @@ class SessionCore:
                 group.drop_query(call, answer, error_of(answer))
         elif code not in (Code.LOST, Code.UPGRADE_NEEDED):
             routes.avoid(now_ms, group.group, link)
+        if code in (Code.NOT_LEADER, Code.UNAVAILABLE) and not at_once:
+            if group.has_callers:
+                self.waits.note(now_ms, without_leader(group.group))
+            self._dispatcher.look_up_instead(now_ms, group, call)
         group.rewind()
         text = answer.result.decode(errors="replace") if code == Code.OVERLOADED else ""
         group.block(now_ms, hinted_ms(text))
@@ -817,6 +830,8 @@ class SessionCore:
         self._calm_ms[group.group] = now_ms + 2 * group.stall_ms
         if link is not None:
             self._routes.avoid(now_ms, group.group, link)
+            if group.has_callers:
+                self.waits.note(now_ms, without_leader(group.group), group.stall_ms + OVER_MS)
         group.rewind()
         group.link = None
         self._connections.dial_for_group(now_ms, group.group)

@@ -164,6 +164,19 @@ class Dispatcher:
             group.add(now_ms, call)
             self.dirty[group_id] = group
 
+    def look_up_instead(self, now_ms: int, group: GroupSession, refused: Call | None) -> None:
+        """Replaces CREATEs by lookups, because ``group`` has no leader; see ``names.py``. ``refused`` is a
+        call of which a node has just said that it logged nothing."""
+        for call in self.resolver.hasty_creates(group.group):
+            if call.sends > (1 if call is refused else 0):
+                continue
+            call.done, call.sends = True, 0  # There is nothing to withdraw.
+            if call.queue is None:
+                group.cancel(call)
+            else:
+                call.queue.cancel(call)
+            self.route(now_ms, self.resolver.look_up_instead(call))
+
     def _refuses(self, group: GroupSession, call: Call) -> bool:
         """Fails a deferred call with ``Overloaded`` if so many calls wait in its slot that the group could
         not store all their answers. Returns whether it failed the call."""

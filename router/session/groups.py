@@ -144,6 +144,8 @@ class GroupSession(Pace):
         if call.kind == CallKind.QUERY:
             if call.is_finish:
                 self.queries.push_front(call)
+            elif call.entry is not None and self.backoff.tries:
+                self.queries.put_back([call])  # Without a leader, only this lookup may get an answer.
             else:
                 self.queries.push(call)
             return
@@ -206,6 +208,17 @@ class GroupSession(Pace):
         if len(self.queries) or self.queries.is_waiting or self.own.is_in_use:
             return True
         return self.joins.is_in_use or self._former_moves.needs_own
+
+    @property
+    def has_callers(self) -> bool:
+        """Whether a call waits for this group, rather than only the requests that keep or end a session."""
+        if len(self.queries) or self.queries.is_waiting:
+            return True
+        for slot in self.slots():
+            for call in self.pipeline(slot).calls():
+                if not call.done:
+                    return True
+        return False
 
     @property
     def holds_anything(self) -> bool:
@@ -387,6 +400,13 @@ class GroupSession(Pace):
         else:
             self._refused[call.slot] = None
             self.commands_of(call.slot).hold_back(call.slot)
+
+    def slot_waits(self, now_ms: int, call: Call) -> None:
+        """Like :meth:`slot_refused`, if the group serves the slot, but needs another group for ``call``. The
+        answer shows that the route works, so the group's other calls keep it."""
+        self.slot_refused(now_ms, call)
+        if self.waiting_since_ms is not None:
+            self.waiting_since_ms = now_ms
 
     def retry_refused(self, now_ms: int) -> None:
         if self._refused_until_ms and now_ms >= self._refused_until_ms:

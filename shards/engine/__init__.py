@@ -3,6 +3,7 @@
 - ``context.py``: the state that all parts share
 - ``background.py``, ``serving.py``: create the background jobs, and the parts that serve clients
 - ``dispatch.py``, ``routing.py``: take clients' requests to their groups, here or on other nodes
+- ``proven_lookups.py``: answers lookups of names whose group has no leader
 - ``keepalives.py``: batches routine keepalives
 - ``peer_sections.py``, ``peer_changes.py``: handle peers' messages, connects and disconnects
 - ``known_partitions.py``: the partitions, quotas and disk space that requests are checked against

@@ -207,6 +207,7 @@ class Engine:
             **self._jobs.answer_handlers(),
             **self._serving.answer_handlers(),
             NodePart.PROPOSALS: self._on_proposed,
+            NodePart.PROOFS: self.routing.lookups.answered,
         }
 
         # Other nodes.
@@ -484,6 +485,8 @@ class Engine:
         if hashed is not None:
             self._jobs.state_hashes.send(*hashed)
         self._take_internal_answers()
+        if not self.routing.lookups.is_idle:
+            self.routing.lookups.round(now_ms)
         self._dispatch.answer_status_requests()
         effects = self.outbox.take()
         effects.slow = self.counts.slow.take(self.counts.round_us)
@@ -711,6 +714,7 @@ class Engine:
             self._ticks.end_sleep()
         at_ms = min(self._ticks.wake_ms, self._flushes.due_ms)  # Compiled, min() is quick only for two.
         at_ms = min(at_ms, self._dispatch.keepalives.due_ms)
+        at_ms = min(at_ms, self.routing.lookups.due_ms)
         wait_ms = max(0, min(at_ms, self.moves.due_ms) - now_ms)
         hash_ms = self._hashes.wake_in_ms(now_ms)
         if hash_ms is not None:

@@ -9,6 +9,7 @@ from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import decode_query, encode_answer, is_follower_read
 from quorate.shards.engine.known_partitions import KnownPartitions
+from quorate.shards.engine.proven_lookups import ProvenLookups
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.group.linearizable_reads import LeaseCheck
@@ -30,7 +31,7 @@ class Routing:
     """Takes requests to their groups' leaders. The requests come from clients, from other nodes, and from
     this node's own components, such as background jobs."""
 
-    __slots__ = ("_cluster", "_forwarding", "_groups", "_node", "_outbox", "_partitions")
+    __slots__ = ("_cluster", "_forwarding", "_groups", "_node", "_outbox", "_partitions", "lookups")
 
     def __init__(
         self,
@@ -47,6 +48,7 @@ class Routing:
         self._forwarding: Final = forwarding
         self._outbox: Final = outbox
         self._partitions: Final = partitions
+        self.lookups: Final = ProvenLookups(cluster, groups.all, outbox, self.send)
 
     def send(self, part: int, number: int, group: GroupId, record: bytes) -> None:
         """Sends a request of one of this node's components, such as a background job, to a group's leader.
@@ -92,7 +94,12 @@ class Routing:
             self._groups.touch(driver)
         elif origin.node != self._node:
             # A request is forwarded only once. Refuse it, so that its sender tries another node.
-            self._outbox.answer(origin, _NOT_LEADER if driver is None else driver.leadership.refusal())
+            if driver is None:
+                self._outbox.answer(origin, _NOT_LEADER)
+            elif driver.leader_node in self._forwarding.connected_peers:
+                self._outbox.answer(origin, driver.leadership.refusal())
+            else:
+                self.lookups.refuse(origin, driver, record, driver.leadership.refusal())
         elif driver is None and not self._exists(group):
             self._outbox.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
         else:
@@ -100,7 +107,13 @@ class Routing:
             if node is not None and self._outbox.counts.traces.are_expected:
                 self._pass_traces(origin, node)
             if node is None or not self._forwarding.forward(origin, group, record, node, self._outbox):
-                self._outbox.answer(origin, _UNAVAILABLE)
+                refusal = encode_answer(
+                    Code.UNAVAILABLE, 0, b"this node reaches no leader of group %d" % group
+                )
+                if driver is None:
+                    self._outbox.answer(origin, refusal)
+                else:
+                    self.lookups.refuse(origin, driver, record, refusal)
 
     def _pass_traces(self, origin: Origin, node: NodeId) -> None:
         """Sends the distributed-tracing contexts of the request from ``origin`` to ``node``, to which the

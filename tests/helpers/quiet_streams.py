@@ -23,9 +23,15 @@ LIMIT_S = 3600.0
 class Story(World):
     """Runs ``tell`` instead of workloads."""
 
-    def __init__(self, tell: Callable[[Story], Awaitable[None]], groups: int) -> None:
+    def __init__(self, tell: Callable[[Story], Awaitable[None]], groups: int, nodes: int = 1) -> None:
         sessions_ms = (int(TIMEOUT_S * 1000),)
-        setting = Setting(nodes=1, replicas=1, groups=groups, workloads=("counter",), sessions_ms=sessions_ms)
+        setting = Setting(
+            nodes=nodes,
+            replicas=min(nodes, 3),
+            groups=groups,
+            workloads=("counter",),
+            sessions_ms=sessions_ms,
+        )
         super().__init__(1, setting, plan=())
         self._tell = tell
         self.processes: dict[Client, ClientProcess] = {}

@@ -262,7 +262,7 @@ class AccessControl:
         elif isinstance(decision, Reply):
             self._outbox.answer(origin, decision.answer)
         elif isinstance(decision, LookUpId):
-            failed = partial(self._id_lookup_failed, request, decision.if_missing)
+            failed = partial(self._id_lookup_failed, request, decision)
             self._look_up(decision, Waiting(guard, partial(self._id_found, request), failed))
         elif isinstance(decision, LookUpNames):
             self._questions.ask(group, decision.query, partial(self._catalog_answered, request))
@@ -281,8 +281,11 @@ class AccessControl:
         else:
             self._decide_again(request, Rules(request.guard, self._subjects, has_looked_up_id=True))
 
-    def _id_lookup_failed(self, request: _Request, if_missing: Decision, code: int, text: str) -> None:
-        self._carry_out(request, if_missing if code == Code.UNKNOWN_PRIMITIVE else Deny(code, text))
+    def _id_lookup_failed(self, request: _Request, lookup: LookUpId, code: int, text: str) -> None:
+        shard_map, slot = self._cluster.shard_map, PrimitiveId.from_bytes(lookup.id).slot
+        if code == Code.UNAVAILABLE and shard_map is not None and shard_map.group(slot) != request.group:
+            code = Code.WRONG_SLOT  # The request's own group may be healthy: see ``group/opening.py``.
+        self._carry_out(request, lookup.if_missing if code == Code.UNKNOWN_PRIMITIVE else Deny(code, text))
 
     def _catalog_answered(self, request: _Request, answer: bytes) -> None:
         if request.guard.is_open:

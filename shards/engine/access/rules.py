@@ -284,7 +284,8 @@ class Rules:
         if guard.right_for(subject):
             return Reply(answer)
         refusal = refusal_of(guard, subject, Right.READ, operation)
-        return Reply(encode_answer(Code.CONDITION, revision, b""), refusal)
+        # Without a leader, the group proves names with revision 0, and refuses those that are missing.
+        return Reply(encode_answer(Code.CONDITION if revision else Code.UNAVAILABLE, revision, b""), refusal)
 
     def _visible_page(self, request: Query, revision: int, page: bytes) -> Decision:
         """Removes the names that the user may not read from a page of a listing. If no name is left and more

@@ -1,16 +1,22 @@
-"""Resolves a primitive's id to its namespace, type and name. These never change, so they are cached."""
+"""Resolves a primitive's id to its namespace, type and name. These never change, so they are cached.
+
+For the same reason any replica that knows an id may resolve it, however stale it is. So a check of rights
+needs no quorum in the name's group. Only the leader can tell that an id is unused.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import decode_name, name_query
 from quorate.primitives.wire.ids import SLOTS, GroupId, PrimitiveId
-from quorate.primitives.wire.records import decode_answer, encode_query
+from quorate.primitives.wire.records import Read, decode_answer, encode_query
 from quorate.shards.engine.access.guard import Guard, Subject
 from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.opening import name_unreachable
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
@@ -95,8 +101,8 @@ class Subjects:
         return subject
 
     def look_up(self, id: bytes, waiting: Waiting) -> None:
-        """Asks the leader of the group that owns the primitive's name to resolve ``id``. Then resumes the
-        waiting request, or fails it if the id is unknown or the lookup fails."""
+        """Asks the leader of the group that owns the primitive's name to resolve ``id``, or else any replica.
+        Then resumes the waiting request, or fails it if the id is unknown or the lookup fails."""
         shard_map, primitive = self._cluster.shard_map, PrimitiveId.from_bytes(id)
         if shard_map is None or primitive.slot >= SLOTS:
             waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
@@ -110,18 +116,30 @@ class Subjects:
             return
         self._waiting[id] = [waiting]
         asked = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
-        self._questions.ask(
-            shard_map.group(primitive.slot), encode_query(asked), lambda answer: self._answered(id, answer)
-        )
+        group = shard_map.group(primitive.slot)
+        of_any = encode_query(asked._replace(read=Read.SEQUENTIAL))
+        self._questions.ask(group, encode_query(asked), partial(self._leader_answered, id, group, of_any))
 
-    def _answered(self, id: bytes, answer: bytes) -> None:
+    def _leader_answered(self, id: bytes, group: GroupId, of_any: bytes, answer: bytes) -> None:
+        if answer[0] != Code.OK and answer[0] != Code.CONDITION:
+            self._questions.ask(group, of_any, partial(self._replica_answered, id, group))
+            return
         found = self._learn(id, answer)
         for waiting in self._waiting.pop(id):
             if not waiting.guard.is_open:
                 continue
-            if found is not None:
-                waiting.resume()
-            elif answer[0] == Code.CONDITION:
+            if found is None:
                 waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
             else:
-                waiting.fail(Code.UNAVAILABLE, "the group that owns the primitive's name does not answer")
+                waiting.resume()
+
+    def _replica_answered(self, id: bytes, group: GroupId, answer: bytes) -> None:
+        found = self._learn(id, answer)
+        for waiting in self._waiting.pop(id):
+            if not waiting.guard.is_open:
+                continue
+            # A hidden primitive must get the same answer as an unused id.
+            if found is not None and waiting.guard.right_for(found):
+                waiting.resume()
+            else:
+                waiting.fail(Code.UNAVAILABLE, name_unreachable(group))

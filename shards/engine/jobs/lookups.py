@@ -11,7 +11,7 @@ from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.router.slots import holds
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.opening import PartitionLookup
+from quorate.shards.replica.group.opening import PartitionLookup, Place, name_unreachable
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 
 
@@ -24,7 +24,8 @@ class PartitionLookups:
         self._groups: Final = context.groups
         self._outbox: Final = context.outbox
         self._send_request: Final = send_request
-        self._again: list[tuple[GroupId, int]] = []
+        self._again: list[tuple[GroupId, Place, str]] = []
+        """The openings to repeat at the next tick, each with the reason why it has failed."""
         self._asked: dict[int, tuple[GroupId, PartitionLookup]] = {}
         """Lookups under way, by number. Each gets an answer, if only that its outcome is unknown."""
         self._next = 0
@@ -36,7 +37,7 @@ class PartitionLookups:
         lookups, driver.intake.openings.lookups = driver.intake.openings.lookups, []
         for lookup in lookups:
             if shard_map is None:
-                self._again.append((driver.group, lookup.slot))
+                self._again.append((driver.group, lookup.place, "this node has no shard map yet"))
                 continue
             self._next += 1
             self._asked[self._next] = driver.group, lookup
@@ -48,44 +49,47 @@ class PartitionLookups:
         """Continues creating a partition on its first use. ``answer`` is either the catalog's answer with the
         primitive's type and configuration, or the result of the log record that creates the partition."""
         if origin.connection == NodePart.OPENINGS:
-            self._opened(GroupId(origin.request >> 16), origin.request & 0xFFFF, answer)
+            self._opened(GroupId(origin.request >> 32), origin.request & 0xFFFF_FFFF, answer)
             return
         asked = self._asked.pop(origin.request, None)
         if asked is None:
             return
         group, lookup = asked
         driver = self._groups.all.get(group)
-        if driver is None or not driver.leads or driver.intake.openings.asking(lookup.slot) != lookup:
+        if driver is None or not driver.leads or driver.intake.openings.asking(lookup.place) != lookup:
             return  # The leadership was lost meanwhile. If it is back, another lookup may be under way.
         code, _, result = decode_answer(answer)
+        shard_map = self._cluster.shard_map
         if code == Code.OK:
-            entry, shard_map = decode_found(result), self._cluster.shard_map
+            entry = decode_found(result)
             is_there = shard_map is None or holds(
                 shard_map.salt, lookup.slot, lookup.primitive, lookup.partition, entry.partitions
             )
             opened = (entry.type, entry.config) if is_there else None
-            driver.intake.lookup_answered(lookup.slot, opened, self._outbox)
+            driver.intake.lookup_answered(lookup.place, opened, self._outbox)
         elif code == Code.CONDITION:
-            driver.intake.lookup_answered(lookup.slot, None, self._outbox)
+            driver.intake.lookup_answered(lookup.place, None, self._outbox)
         else:
-            self._again.append((group, lookup.slot))
+            owner = 0 if shard_map is None else shard_map.group(lookup.primitive.slot)
+            self._again.append((group, lookup.place, name_unreachable(owner)))
         self._groups.touch(driver)
 
-    def _opened(self, group: GroupId, slot: int, answer: bytes) -> None:
+    def _opened(self, group: GroupId, number: int, answer: bytes) -> None:
         driver = self._groups.all.get(group)
-        if driver is None or not driver.leads:
+        place = None if driver is None else driver.intake.openings.take_proposal(number)
+        if driver is None or place is None or not driver.leads:
             return
         if answer[0] in (Code.OK, Code.CONDITION, Code.UNKNOWN_PRIMITIVE):
-            driver.intake.opened(slot, self._outbox)
+            driver.intake.opened(place, self._outbox)
         else:
-            self._again.append((group, slot))
+            self._again.append((group, place, f"group {group} cannot open a partition now"))
         self._groups.touch(driver)
 
     def tick(self) -> None:
         """Retries the catalog lookups that have failed, for the groups that this node still leads."""
         again, self._again = self._again, []
-        for group, slot in again:
+        for group, place, reason in again:
             driver = self._groups.all.get(group)
             if driver is not None and driver.leads:
-                driver.intake.lookup_failed(slot, self._outbox)
+                driver.intake.lookup_failed(place, reason, self._outbox)
                 self.take(driver)

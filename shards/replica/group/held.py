@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Final, TypeVar
 
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.records import encode_answer
@@ -17,10 +17,11 @@ from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.outbox import Outbox
 
 HELD_MAX: Final = 16384
+K = TypeVar("K")
 
 
 def drop_ended(
-    waiting: dict[int, deque[tuple[Origin, bytes]]], has_ended: Callable[[Origin], bool]
+    waiting: dict[K, deque[tuple[Origin, bytes]]], has_ended: Callable[[Origin], bool]
 ) -> list[Origin]:
     """Removes from several queues the requests whose client connection has closed, as ``has_ended`` tells.
     Returns the origins (reply addresses) of the removed requests."""

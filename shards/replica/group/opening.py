@@ -2,14 +2,20 @@
 
 When a request names a partition that the group does not know, the leader looks up the primitive in the group
 that owns its name, with a linearizable read. Then it logs an OPEN record with the revision that it had at the
-lookup. The record is refused if a deletion was logged in between. Until then all requests for the slot wait,
-so that each session's commands stay in order.
+lookup. The record is refused if a deletion was logged in between. So a deleted partition never opens again.
+
+Meanwhile the request waits in a *line*. A session's commands in one slot share a line, because they must stay
+in order. The queries for one partition share another. No line holds back any other.
+
+If the name's group does not answer, the leader refuses the waiting requests with ``WRONG_SLOT`` and a text
+that names that group. After this code, clients of every release retry only the slot's calls. After
+``UNAVAILABLE`` they would pause all calls to this group, which is healthy.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.applier import Applier
@@ -21,9 +27,27 @@ from quorate.shards.replica.group.held import drop_ended
 from quorate.shards.replica.interfaces.requests import Origin
 
 GONE_KEPT_MAX: Final = 1024
-ATTEMPTS_MAX: Final = 60
-"""Attempts for one lookup, a tick apart: about three seconds."""
+ATTEMPTS_MAX: Final = 6
+"""Attempts for one lookup, a tick apart: about 0.3 s. Together with a client's longest backoff, that must
+stay below the 1.5 s after which the client suspects this leader."""
 PARKED_MAX: Final = 8192
+
+Place = tuple[int, PrimitiveId, int]
+"""A partition: its slot, its primitive and its number."""
+Line = tuple[int, bytes]
+"""A slot, with a session's id for commands or with the partition for queries."""
+
+
+def line_of(asked: Command | CommandBatch | Query) -> Line:
+    """Returns the line in which a request waits for a partition to open."""
+    if isinstance(asked, Query):
+        return asked.slot, asked.primitive.to_bytes() + asked.partition.to_bytes(2, "big")
+    return asked.slot, asked.session_id
+
+
+def name_unreachable(group: int) -> str:
+    """The text for a request that needs ``group`` only because the name of its primitive is there."""
+    return f"group {group}, which has the name of a primitive, does not answer"
 
 
 class PartitionLookup(NamedTuple):
@@ -37,22 +61,44 @@ class PartitionLookup(NamedTuple):
     """This group's revision when the lookup began. The partition is not opened if a deletion was logged after
     this revision."""
 
+    @property
+    def place(self) -> Place:
+        """The partition to open."""
+        return self.slot, self.primitive, self.partition
+
+
+class _Opening:
+    """A partition that is being opened."""
+
+    __slots__ = ("attempts", "lines", "lookup")
+
+    def __init__(self, lookup: PartitionLookup) -> None:
+        self.lookup = lookup
+        self.attempts = 0
+        self.lines: Final[list[Line]] = []
+        """The lines whose first request waits for this partition."""
+
 
 class Openings:
     """Tracks the partitions that a group's leader is opening, and the requests that wait for them. A group
     opens a partition on first use: it looks up the primitive's type and configuration in the catalog, and
     logs them."""
 
-    __slots__ = ("_asking", "_attempts", "_gone", "_parked_count", "lookups", "parked")
+    __slots__ = ("_gone", "_next", "_openings", "_parked_count", "_proposed", "lookups", "parked", "refusals")
 
     def __init__(self) -> None:
-        self.parked: dict[int, deque[tuple[Origin, bytes]]] = {}
-        """The requests that wait for a partition to open, by slot, as (origin, encoded request). Callers must
+        self.parked: dict[Line, deque[tuple[Origin, bytes]]] = {}
+        """The requests that wait for a partition to open, by line, as (origin, encoded request). Callers must
         not modify the dict."""
-        self._asking: dict[int, PartitionLookup] = {}
-        self._attempts: dict[int, int] = {}
-        self._gone: dict[tuple[int, PrimitiveId, int], None] = {}
-        """Partitions known to be deleted, by slot, primitive and partition."""
+        self.refusals: Final[dict[PrimitiveId, bytes]] = {}
+        """The encoded refusal for each primitive whose last lookup has failed. Queries get it at once, so
+        that their retries cannot take the room of all other requests."""
+        self._openings: dict[Place, _Opening] = {}
+        self._proposed: Final[dict[int, Place]] = {}
+        """The partitions whose OPEN record has no answer yet, by the number of the request."""
+        self._next = 0
+        self._gone: dict[Place, None] = {}
+        """Partitions known to be deleted."""
         self._parked_count = 0
         self.lookups: list[PartitionLookup] = []
         """Lookups for the engine to send."""
@@ -84,63 +130,83 @@ class Openings:
                         return step
         return asked
 
-    def park(self, slot: int, origin: Origin, data: bytes) -> bool:
-        """Queues the encoded request ``data`` until the group has opened a partition in ``slot`` that it uses
-        for the first time. Returns False, without queuing it, if too many requests wait already."""
+    def park(self, line: Line, origin: Origin, data: bytes, needed: Place | None) -> bool:
+        """Queues the encoded request ``data`` in its line. A new line waits for the partition ``needed``, for
+        which :meth:`ask` was called. Returns False, without queuing it, if too many requests wait already."""
         if self._parked_count >= PARKED_MAX:
             return False
-        self.parked.setdefault(slot, deque()).append((origin, data))
+        if needed is not None and line not in self.parked:
+            self.parked[line] = deque()
+            self._openings[needed].lines.append(line)
+        self.parked[line].append((origin, data))
         self._parked_count += 1
         return True
 
-    def park_again(self, slot: int, waited: deque[tuple[Origin, bytes]]) -> None:
-        """Puts the requests ``waited`` back at the end of the slot's queue. They have waited for one
-        partition to open, and must wait again because an earlier request needs another partition of the same
-        slot."""
-        self.parked[slot].extend(waited)
+    def park_again(self, line: Line, waited: deque[tuple[Origin, bytes]]) -> None:
+        """Puts the requests ``waited`` back at the end of their line. They have waited for one partition to
+        open, and must wait again because an earlier request needs another one."""
+        self.parked[line].extend(waited)
         self._parked_count += len(waited)
 
     def ask(self, lookup: PartitionLookup) -> None:
-        """Queues a catalog lookup for the type and configuration of a partition, unless a lookup for the same
-        slot is under way."""
-        if lookup.slot not in self._asking:
-            self._asking[lookup.slot] = lookup
-            self._attempts[lookup.slot] = 0
+        """Queues a catalog lookup for the type and configuration of a partition, unless one is under way."""
+        if lookup.place not in self._openings:
+            self._openings[lookup.place] = _Opening(lookup)
             self.lookups.append(lookup)
 
-    def asking(self, slot: int) -> PartitionLookup | None:
-        """The catalog lookup that is under way to open a partition in ``slot``; None if there is none."""
-        return self._asking.get(slot)
+    def asking(self, place: Place) -> PartitionLookup | None:
+        """The catalog lookup that is under way to open a partition; None if there is none."""
+        opening = self._openings.get(place)
+        return None if opening is None else opening.lookup
 
-    def again(self, slot: int, asked: int) -> bool:
-        """Queues the unanswered catalog lookup for a partition in ``slot`` again. ``asked`` is the group's
-        current revision. Returns False, without queuing it, after too many attempts."""
-        lookup = self._asking.get(slot)
-        if lookup is None:
+    def again(self, place: Place, asked: int) -> bool:
+        """Queues the unanswered catalog lookup for a partition again. ``asked`` is the group's current
+        revision. Returns False, without queuing it, after too many attempts."""
+        opening = self._openings.get(place)
+        if opening is None:
             return True
-        self._attempts[slot] += 1
-        if self._attempts[slot] > ATTEMPTS_MAX:
+        opening.attempts += 1
+        if opening.attempts > ATTEMPTS_MAX:
             return False
-        lookup = lookup._replace(asked=asked)
-        self._asking[slot] = lookup
-        self.lookups.append(lookup)
+        opening.lookup = opening.lookup._replace(asked=asked)
+        self.lookups.append(opening.lookup)
         return True
+
+    def failed(self, primitive: PrimitiveId, refusal: bytes) -> None:
+        """Remembers the encoded refusal for a primitive whose lookup was given up."""
+        if len(self.refusals) >= GONE_KEPT_MAX:
+            del self.refusals[next(iter(self.refusals))]
+        self.refusals[primitive] = refusal
+
+    def number_proposal(self, place: Place) -> int:
+        """Returns a number of 32 bits for the request that logs the partition's OPEN record."""
+        self._next = (self._next + 1) & 0xFFFF_FFFF
+        self._proposed[self._next] = place
+        return self._next
+
+    def take_proposal(self, number: int) -> Place | None:
+        """Returns the partition of an answered OPEN record; None if the leadership was lost meanwhile."""
+        return self._proposed.pop(number, None)
 
     def gone(self, lookup: PartitionLookup) -> None:
         """Remembers that the catalog does not have the partition that ``lookup`` asked for, so that later
         requests for it need no lookup."""
         if len(self._gone) >= GONE_KEPT_MAX:
             del self._gone[next(iter(self._gone))]
-        self._gone[lookup.slot, lookup.primitive, lookup.partition] = None
+        self._gone[lookup.place] = None
 
-    def release(self, slot: int) -> deque[tuple[Origin, bytes]]:
-        """Ends the catalog lookup for a partition in ``slot``. Returns the requests that waited for the
-        partition to open, in order of arrival."""
-        self._asking.pop(slot, None)
-        self._attempts.pop(slot, None)
-        waited = self.parked.pop(slot, None) or deque()
-        self._parked_count -= len(waited)
-        return waited
+    def release(self, place: Place) -> list[tuple[Line, deque[tuple[Origin, bytes]]]]:
+        """Ends the catalog lookup for a partition. Returns the lines that waited for the partition to open,
+        each with its requests in order of arrival."""
+        opening = self._openings.pop(place, None)
+        lines = [] if opening is None else [(line, self.parked.pop(line)) for line in opening.lines]
+        self._parked_count -= sum([len(waited) for _, waited in lines])
+        return lines
+
+    def release_slots(self, slots: Collection[int]) -> list[tuple[Line, deque[tuple[Origin, bytes]]]]:
+        """Like :meth:`release`, for all partitions in ``slots``."""
+        places = [place for place in self._openings if place[0] in slots]
+        return [released for place in places for released in self.release(place)]
 
     def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
         """Drops the requests that wait for a partition to open and whose client connection has closed, as
@@ -152,7 +218,11 @@ class Openings:
     def clear(self) -> list[tuple[Origin, bytes]]:
         """Abandons all catalog lookups, and returns the requests that waited for a partition to open, as
         (origin, encoded request). Call it when this replica stops leading."""
-        waited = [item for slot in list(self.parked) for item in self.release(slot)]
-        self._asking.clear()
+        waited = [item for requests in self.parked.values() for item in requests]
+        self.parked.clear()
+        self._parked_count = 0
+        self._openings.clear()
+        self._proposed.clear()
+        self.refusals.clear()
         self.lookups.clear()
         return waited

@@ -46,6 +46,8 @@ class NodePart:
     LEVELS: Final = -13
     ATTEMPTS: Final = -14
     """Records that end transactions across groups."""
+    PROOFS: Final = -15
+    """Reads that ask whether a partition is open, for a name whose group has no leader."""
 
 
 NO_REPLY: Final = Origin(NodeId(0), NodePart.NONE, 0)

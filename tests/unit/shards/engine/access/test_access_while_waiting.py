@@ -171,7 +171,7 @@ def test_what_waits_at_the_groups_leader_is_not_logged_without_its_right(
     record = encode_command(command._replace(partition=partition))
     users.hear([record], 300)
     driver = leader.groups[group]
-    assert len(driver.intake.openings.parked[slot]) == 1
+    assert len(driver.intake.openings.parked[slot, command.session_id]) == 1
     if event == "closed":
         users.node.engine.client_closed(users.connection)
         users.node.wake(0)
@@ -183,7 +183,7 @@ def test_what_waits_at_the_groups_leader_is_not_logged_without_its_right(
         leader.peer_down(users.node.node)
     users.run(200)
     is_kept = event == "nothing" or (event == "cut off" and group == GROUP)
-    assert len(driver.intake.openings.parked[slot]) == is_kept
+    assert len(driver.intake.openings.parked[slot, command.session_id]) == is_kept
     if event == "cut off" and group == FAR:
         leader.peer_up(users.node.node, users.node.engine.boot_id)
     held.release()

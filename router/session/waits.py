@@ -1,0 +1,72 @@
+"""Tracks which groups the client's calls wait for, so that warnings and timeouts can name them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+WARN_MS: Final = 5000
+"""A wait is logged once it has lasted this long, which is longer than an election takes."""
+AGAIN_MS: Final = 60_000
+"""Time between two warnings about the same wait."""
+OVER_MS: Final = 3000
+"""A wait that the nodes refuse is over when no refusal has come for this long. Retries are more frequent."""
+NAMED_MAX: Final = 5
+
+
+class _Wait:
+    __slots__ = ("until_ms", "warn_ms")
+
+    def __init__(self, warn_ms: int) -> None:
+        self.warn_ms = warn_ms
+        self.until_ms = 0
+
+
+class GroupWaits:
+    """The reasons for which calls were lately refused or not answered, each a text that names a group."""
+
+    __slots__ = ("by_reason", "warnings")
+
+    def __init__(self) -> None:
+        self.by_reason: Final[dict[str, _Wait]] = {}
+        self.warnings: list[str] = []
+        """The lines that the driver has to log."""
+
+    def note(self, now_ms: int, reason: str, lasts_ms: int = OVER_MS) -> None:
+        """Records that calls wait for ``reason``. Unless it is noted again, it ends after ``lasts_ms``."""
+        wait = self.by_reason.get(reason)
+        if wait is None or now_ms >= wait.until_ms:
+            self._drop_ended(now_ms)
+            wait = self.by_reason[reason] = _Wait(now_ms + WARN_MS)
+        wait.until_ms = now_ms + lasts_ms
+        if now_ms >= wait.warn_ms:
+            wait.warn_ms = now_ms + AGAIN_MS
+            self.warnings.append(_text(reason))
+
+    def served(self, now_ms: int, group: int) -> None:
+        """Records that the leader of ``group`` has served a call."""
+        self.by_reason.pop(without_leader(group), None)
+        self._drop_ended(now_ms)
+
+    def _drop_ended(self, now_ms: int) -> None:
+        for reason in [reason for reason, wait in self.by_reason.items() if now_ms >= wait.until_ms]:
+            del self.by_reason[reason]
+
+    def reasons(self, now_ms: int) -> str:
+        """Says which groups do not answer; empty if there is none. Any thread may call it."""
+        reasons = sorted([reason for reason, wait in self.by_reason.copy().items() if now_ms < wait.until_ms])
+        more = [f"{len(reasons) - NAMED_MAX} more"] if len(reasons) > NAMED_MAX else []
+        return ", and ".join(reasons[:NAMED_MAX] + more)
+
+    def describe(self, now_ms: int) -> str:
+        """Like :meth:`reasons`, as a sentence with the remedy."""
+        reasons = self.reasons(now_ms)
+        return _text(reasons) if reasons else ""
+
+
+def without_leader(group: int) -> str:
+    """The reason for calls whose own group does not serve them."""
+    return f"no leader of group {group} answers"
+
+
+def _text(reasons: str) -> str:
+    return f"calls wait because {reasons}: see `quorate status`"

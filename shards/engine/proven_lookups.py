@@ -1,0 +1,240 @@
+"""Answers lookups of partitioned primitives' names while the name's group has no leader.
+
+A replica without a leader may be stale, so its entry for a name is only a *hint*. But a partition in another
+group can prove the hint:
+
+- A name keeps its primitive until the group of every partition has logged the deletion
+  (``jobs/deletions.py``), and a deleted partition never opens again (``group/opening.py``).
+- Ids are never reused, and the type, partitions and configuration of an id never change.
+
+So the node asks the leaders of the hint's partitions, by linearizable reads that begin after the lookup has
+arrived. If one of them has its partition open, the name still belonged to that id at that read. The hint is
+then a linearizable answer. It has revision 0, since it tells nothing else about the group. It may lack the
+flag ``deleting``, which gives its client no more than a cached id does.
+
+Nothing proves that a name is missing, or that a pinned primitive still exists. These lookups are refused like
+all other requests, and so are those whose hint finds no open partition.
+
+The trap: after a refusal, a client sends all its requests to that group again, and ignores the answers to the
+earlier copies. With any other call waiting for the group, it would never see a proven answer. So the group's
+refusals wait for the proofs that are under way.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp, decode_found, lookup_id_query
+from quorate.primitives.wire.ids import GroupId, PrimitiveId
+from quorate.primitives.wire.records import (
+    QUERY_OPERATION_AT,
+    QUERY_TYPE_AT,
+    BadRecord,
+    Kind,
+    Type,
+    decode_answer,
+    decode_query,
+    encode_answer,
+    encode_query,
+)
+from quorate.router.slots import slot_of_partition
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+PROOF_MS: Final = 1000
+"""How long a proof may take at the default election timeout. A client waits 1.5 s for an answer."""
+LEAD_MS: Final = 50
+"""How long refusals wait after a proven answer, which may still have to pass a check of rights."""
+PROOFS_MAX: Final = 256
+PROBES_MAX: Final = 16
+"""The maximum number of proofs under way on a node, and of unanswered reads for one proof."""
+_NEVER_MS: Final = 1 << 60
+
+
+class _Proof:
+    """The search for an open partition of one primitive."""
+
+    __slots__ = ("answer", "asked", "is_over", "lookups", "next", "partitions", "primitive")
+
+    def __init__(self, primitive: PrimitiveId, partitions: int, answer: bytes) -> None:
+        self.primitive: Final = primitive
+        self.partitions: Final = partitions
+        self.answer: Final = answer
+        self.lookups: Final[list[tuple[Origin, bytes]]] = []
+        """The lookups that wait for the proof, each with the refusal that it gets if there is none."""
+        self.next = 0
+        """The first partition that was not asked yet."""
+        self.asked: Final[set[int]] = set()
+        """The numbers of the unanswered reads."""
+        self.is_over = False
+
+
+class _Batch:
+    """The requests of one round for one group."""
+
+    __slots__ = ("due_ms", "group", "has_proven", "is_searching", "proofs", "refusals")
+
+    def __init__(self, group: GroupId) -> None:
+        self.group: Final = group
+        self.proofs: Final[dict[PrimitiveId, _Proof]] = {}
+        self.refusals: Final[list[tuple[Origin, bytes]]] = []
+        self.is_searching = True
+        """Whether one of the proofs may be under way."""
+        self.has_proven = False
+        self.due_ms = 0
+        """When the refusals leave."""
+
+
+class ProvenLookups:
+    """Refuses the requests for which a local replica reaches no leader, except for the lookups that it can
+    prove."""
+
+    def __init__(
+        self,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        outbox: Outbox,
+        send_request: SendRequest,
+    ) -> None:
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._outbox: Final = outbox
+        self._send_request: Final = send_request
+        self._new: Final[dict[GroupId, _Batch]] = {}
+        self._held: Final[dict[GroupId, deque[_Batch]]] = {}
+        self._asked: Final[dict[int, tuple[_Batch, _Proof]]] = {}
+        self._next = 0
+        self._proofs = 0
+        self.due_ms = _NEVER_MS
+        """When :meth:`round` has work, even if nothing arrives."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether :meth:`round` has nothing to do."""
+        return self.due_ms == _NEVER_MS
+
+    def refuse(self, origin: Origin, driver: GroupDriver, record: bytes, refusal: bytes) -> None:
+        """Answers a request for the group of ``driver``, which reaches no leader. The answer is ``refusal``,
+        unless the request is a lookup that can be proven."""
+        is_lookup = _is_lookup(record)
+        if origin.connection < 0 and not is_lookup:  # A node's own lookups stand for those of its clients.
+            self._outbox.answer(origin, refusal)
+            return
+        batch = self._new.get(driver.group)
+        if batch is None:
+            batch = self._new[driver.group] = _Batch(driver.group)
+        self.due_ms = 0
+        proof = self._proof_for(batch, driver, record) if is_lookup else None
+        (batch.refusals if proof is None else proof.lookups).append((origin, refusal))
+
+    def _proof_for(self, batch: _Batch, driver: GroupDriver, record: bytes) -> _Proof | None:
+        """Returns the proof that a lookup needs; None if this replica has no hint that could be proven."""
+        try:
+            query = decode_query(record)
+        except BadRecord:
+            return None
+        if len(query.args) != 2:  # Settings change, so no partition proves them.
+            return None
+        code, _, result = decode_answer(driver.applier.query(query))
+        if code != Code.OK:
+            return None
+        found = decode_found(result)
+        primitive = PrimitiveId(query.slot, found.revision)
+        proof = batch.proofs.get(primitive)
+        if proof is None and found.partitions and self._proofs < PROOFS_MAX:
+            proof = _Proof(primitive, found.partitions, encode_answer(Code.OK, 0, result))
+            batch.proofs[primitive] = proof
+            self._proofs += 1
+        return proof
+
+    def round(self, now_ms: int) -> None:
+        """Starts the proofs for this round's lookups, and sends the refusals that need not wait any more.
+        Call it after the round's last request."""
+        new = list(self._new.values())
+        self._new.clear()
+        for batch in new:
+            driver = self._groups.get(batch.group)
+            batch.due_ms = now_ms + int(
+                PROOF_MS * (1.0 if driver is None else driver.reads.follower.patience)
+            )
+            self._held.setdefault(batch.group, deque()).append(batch)
+            for proof in batch.proofs.values():
+                self._probe(batch, proof)
+        self.due_ms = _NEVER_MS
+        for group, batches in list(self._held.items()):
+            while batches and self._is_due(now_ms, batches[0]):
+                self._release(batches.popleft())
+            if batches:
+                self.due_ms = min(self.due_ms, batches[0].due_ms)
+            else:
+                del self._held[group]
+
+    def _is_due(self, now_ms: int, batch: _Batch) -> bool:
+        if batch.is_searching and all(proof.is_over for proof in batch.proofs.values()):
+            batch.is_searching = False
+            batch.due_ms = min(batch.due_ms, now_ms + (LEAD_MS if batch.has_proven else 0))
+        return now_ms >= batch.due_ms
+
+    def _release(self, batch: _Batch) -> None:
+        for proof in batch.proofs.values():
+            if not proof.is_over:
+                self._end(batch, proof, is_proven=False)
+        for origin, refusal in batch.refusals:
+            self._outbox.answer(origin, refusal)
+
+    def _probe(self, batch: _Batch, proof: _Proof) -> None:
+        """Asks more partitions whether they are open. Ends the proof if none is left to ask or to answer."""
+        shard_map = self._cluster.shard_map
+        while shard_map is not None and proof.next < proof.partitions and len(proof.asked) < PROBES_MAX:
+            partition = proof.next
+            proof.next += 1
+            slot = slot_of_partition(shard_map.salt, proof.primitive, partition)
+            if shard_map.group(slot) == batch.group:
+                continue
+            # A catalog's query opens no partition, in any release. An open one answers TYPE_MISMATCH.
+            query = lookup_id_query(slot, shard_map.epoch(slot), proof.primitive.revision)
+            probe = encode_query(query._replace(primitive=proof.primitive, partition=partition))
+            self._next += 1
+            self._asked[self._next] = batch, proof
+            proof.asked.add(self._next)
+            self._send_request(NodePart.PROOFS, self._next, shard_map.group(slot), probe)
+        if not proof.asked:
+            self._end(batch, proof, is_proven=False)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Handles a partition's answer to whether it is open."""
+        asked = self._asked.pop(origin.request, None)
+        if asked is None:
+            return
+        batch, proof = asked
+        proof.asked.discard(origin.request)
+        if answer[0] == Code.TYPE_MISMATCH:
+            self._end(batch, proof, is_proven=True)
+        else:
+            self._probe(batch, proof)
+
+    def _end(self, batch: _Batch, proof: _Proof, *, is_proven: bool) -> None:
+        proof.is_over = True
+        self._proofs -= 1
+        for number in proof.asked:
+            del self._asked[number]
+        if is_proven:
+            batch.has_proven = True
+            for origin, _ in proof.lookups:
+                self._outbox.answer(origin, proof.answer)
+        else:
+            batch.refusals.extend(proof.lookups)
+
+
+def _is_lookup(record: bytes) -> bool:
+    return (
+        len(record) > QUERY_OPERATION_AT
+        and record[0] == Kind.QUERY
+        and record[QUERY_TYPE_AT] == Type.CATALOG
+        and record[QUERY_OPERATION_AT] == CatalogOp.LOOKUP
+    )
