@@ -20,6 +20,8 @@ ENDING: Final = (
     signal.SIGUSR2,
 )
 """Signals that end a program by default. INT is not among them, because Python handles it."""
+STOPPING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+"""Signals that stop ``quorate serve``. A closed terminal sends HUP."""
 
 
 def keep_exit_codes() -> None:
@@ -49,12 +51,42 @@ def handled(handler: Callable[[int, Any], object], *numbers: signal.Signals) -> 
 def received(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
     """Like ``trio.open_signal_receiver``, but ignored signals stay ignored. INT is always received, because
     scripts use it to stop nodes that they started in the background."""
-    wanted = not_ignored(set(numbers)) | ({signal.SIGINT} & set(numbers))
+    wanted = _receivable(numbers)
     if not wanted:
         yield _none()
         return
     with trio.open_signal_receiver(*wanted) as signals:
         yield signals
+
+
+@contextmanager
+def stop_signal(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
+    """Like :func:`received`, for a process that runs nodes. Put their whole run and stop in the block.
+
+    Only the first signal arrives. The others are dropped until the process exits, also after the block:
+    systemd signals a supervisor and its nodes at once, and the supervisor then signals them again."""
+    sending, receiving = trio.open_memory_channel[int](1)
+    token = trio.lowlevel.current_trio_token()
+    is_stopping = False
+
+    def handler(number: int, frame: object) -> None:
+        nonlocal is_stopping
+        if not is_stopping:
+            is_stopping = True
+            token.run_sync_soon(sending.send_nowait, number)
+
+    # Trio's receiver would restore the default action at its end, and then raise the unread signals again.
+    before = {number: signal.signal(number, handler) for number in _receivable(numbers)}
+    try:
+        yield receiving
+    finally:
+        for number, previous in before.items():
+            # A handler would not do, because Python removes handlers while it exits.
+            signal.signal(number, signal.SIG_IGN if is_stopping else previous)
+
+
+def _receivable(numbers: tuple[signal.Signals, ...]) -> set[signal.Signals]:
+    return not_ignored(set(numbers)) | ({signal.SIGINT} & set(numbers))
 
 
 async def _none() -> AsyncIterator[int]:

@@ -24,7 +24,7 @@ from quorate.ops.cli.arguments import Directory, Flag, Whole, WholeOrAuto
 from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, USAGE, Failure, leaf, notice, one_line
 from quorate.ops.cli.logs import Level
 from quorate.ops.cli.program import Parameter
-from quorate.ops.cli.signals import ENDING, describe_exit, keep_exit_codes, received
+from quorate.ops.cli.signals import ENDING, describe_exit, keep_exit_codes, stop_signal
 from quorate.ops.nodes.hosts import bind_error
 from quorate.ops.nodes.options import (
     DECLARED,
@@ -381,7 +381,7 @@ async def run(options: DevOptions) -> int:
         names = [node.name for node in (*nodes, next_node(options, directory))]
         tls = create_certificates(directory, names) if options.tls else None
         sending, receiving = trio.open_memory_channel[Event](len(nodes))
-        with received(signal.SIGINT, *ENDING) as signals:
+        with stop_signal(signal.SIGINT, *ENDING) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(Cluster(options, directory, nodes, tls).follow, receiving)
                 async with sending:

@@ -26,7 +26,7 @@ import trio
 
 from quorate.ops.cli import logs
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
-from quorate.ops.cli.signals import end_of_input, received
+from quorate.ops.cli.signals import STOPPING, end_of_input, stop_signal
 from quorate.ops.nodes.config import Settings, listening, settings
 from quorate.ops.nodes.event_loop import run_process
 from quorate.ops.nodes.fitness import memory_limit, processors
@@ -239,15 +239,16 @@ class Plan:
         await self._try_ports()
         host = _Host(self, served)
         names = first.name, first.advertise[0], first.cluster[first.name][0]
-        async with (
-            answering(first.health, names, host.problems, host.warnings),
-            trio.open_nursery() as nursery,
-        ):
-            host.scope = nursery.cancel_scope
-            nursery.start_soon(host.until_signal)
-            if until_eof:
-                nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
-            nursery.start_soon(host.run)
+        with stop_signal(*STOPPING) as signals:
+            async with (
+                answering(first.health, names, host.problems, host.warnings),
+                trio.open_nursery() as nursery,
+            ):
+                host.scope = nursery.cancel_scope
+                nursery.start_soon(host.until_signal, signals)
+                if until_eof:
+                    nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
+                nursery.start_soon(host.run)
         await host.manager.tell(status="stopped")
         return host.code
 
@@ -290,11 +291,10 @@ class _Host:
         self.scope = trio.CancelScope()
         self.code = DONE
 
-    async def until_signal(self) -> None:
-        with received(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
-            self.code = INTERRUPTED if await anext(signals) == signal.SIGINT else DONE
-            await self.manager.tell("STOPPING=1", status="handing leaderships over to other hosts")
-            self.scope.cancel()
+    async def until_signal(self, signals: AsyncIterator[int]) -> None:
+        self.code = INTERRUPTED if await anext(signals) == signal.SIGINT else DONE
+        await self.manager.tell("STOPPING=1", status="handing leaderships over to other hosts")
+        self.scope.cancel()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -14,7 +14,7 @@ import trio
 
 from quorate.ops.backups.schedule import Schedule
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, leaf, notice
-from quorate.ops.cli.signals import end_of_input, received
+from quorate.ops.cli.signals import STOPPING, end_of_input, stop_signal
 from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.ops.nodes.supervisor import BEAT_S
@@ -73,29 +73,30 @@ async def run(
     if settings.node.machines:
         sys.path.insert(0, os.getcwd())  # Machines are found where `python` would find them.
     try:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(_until_signal, nursery.cancel_scope, manager, ended)
-            if until_eof:
-                nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
-            beside = partial(_beside, settings, served)
-            if settings.database is None:
-                await manager.tell(status=f"opening {settings.node.data}")
-                running = await nursery.start(run_node, node_config(settings))
-                nursery.start_soon(beside, running)
-                if waits_for_supervisor is not None:
-                    nursery.start_soon(_beat, running, waits_for_supervisor)
-                ready, waits_for = running.ready, running.waits_for
-                serving = partial(_serving, settings, None)
-            else:
-                from quorate.shards.node.on_database import run_on_database  # which other nodes need not load
+        with stop_signal(*STOPPING) as signals:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_until_signal, signals, nursery.cancel_scope, manager, ended)
+                if until_eof:
+                    nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
+                beside = partial(_beside, settings, served)
+                if settings.database is None:
+                    await manager.tell(status=f"opening {settings.node.data}")
+                    running = await nursery.start(run_node, node_config(settings))
+                    nursery.start_soon(beside, running)
+                    if waits_for_supervisor is not None:
+                        nursery.start_soon(_beat, running, waits_for_supervisor)
+                    ready, waits_for = running.ready, running.waits_for
+                    serving = partial(_serving, settings, None)
+                else:
+                    from quorate.shards.node.on_database import run_on_database  # Other nodes do not load it.
 
-                run_it = partial(run_on_database, node_config(settings), settings.database, beside)
-                process = await nursery.start(run_it)
-                ready, waits_for = trio.Event(), partial(_database_needs, process)
-                serving = partial(_serving, settings, process)
-                nursery.start_soon(_tell_roles, settings, process, ready)
-            report = partial(manager.report, ready, waits_for, serving)
-            nursery.start_soon(keep_running, "telling the service manager", report)
+                    run_it = partial(run_on_database, node_config(settings), settings.database, beside)
+                    process = await nursery.start(run_it)
+                    ready, waits_for = trio.Event(), partial(_database_needs, process)
+                    serving = partial(_serving, settings, process)
+                    nursery.start_soon(_tell_roles, settings, process, ready)
+                report = partial(manager.report, ready, waits_for, serving)
+                nursery.start_soon(keep_running, "telling the service manager", report)
     except (StartError, NodeFailed, BaseExceptionGroup) as error:
         found = leaf(error)
         if isinstance(found, NodeRemoved):
@@ -164,9 +165,9 @@ def _serving(settings: Settings, process: OnDatabase | None) -> str:
     return "standing by" if is_standby else f"serving clients at {address_text(settings.node.advertise)}"
 
 
-async def _until_signal(scope: trio.CancelScope, manager: ServiceManager, ended: list[int]) -> None:
-    """HUP, from a closed terminal, stops the node like TERM, unless ``nohup`` ignores it."""
-    with received(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
-        ended.append(await anext(signals))
-        await manager.tell("STOPPING=1", status="handing leaderships over to other nodes")
-        scope.cancel()
+async def _until_signal(
+    signals: AsyncIterator[int], scope: trio.CancelScope, manager: ServiceManager, ended: list[int]
+) -> None:
+    ended.append(await anext(signals))
+    await manager.tell("STOPPING=1", status="handing leaderships over to other nodes")
+    scope.cancel()

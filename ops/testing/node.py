@@ -11,6 +11,7 @@ import os
 import signal
 import socket
 import sys
+from collections.abc import AsyncIterator
 from functools import partial
 from typing import Final
 
@@ -19,7 +20,7 @@ import trio
 
 from quorate.ops.cli import logs
 from quorate.ops.cli.exits import Failure, leaf, one_line
-from quorate.ops.cli.signals import received
+from quorate.ops.cli.signals import stop_signal
 from quorate.ops.nodes.config import settings
 from quorate.ops.nodes.event_loop import run_process
 from quorate.ops.nodes.options import Options
@@ -72,13 +73,14 @@ async def _serve(config: NodeConfig, channel: socket.socket) -> None:
     platform = SeverablePlatform()
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(channel))
     sending = trio.Lock()  # The test may read `ready` and ask for more before that send has returned.
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(_obey, stream, sending, platform.network, nursery.cancel_scope)
-        nursery.start_soon(_until_terminated, nursery.cancel_scope)
-        running = await nursery.start(partial(run_node, config, platform=platform))
-        await running.ready.wait()
-        async with sending:
-            await stream.send_all(b"ready\n")
+    with stop_signal(signal.SIGTERM) as signals:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_obey, stream, sending, platform.network, nursery.cancel_scope)
+            nursery.start_soon(_until_terminated, signals, nursery.cancel_scope)
+            running = await nursery.start(partial(run_node, config, platform=platform))
+            await running.ready.wait()
+            async with sending:
+                await stream.send_all(b"ready\n")
 
 
 async def _obey(
@@ -95,7 +97,6 @@ async def _obey(
     scope.cancel()
 
 
-async def _until_terminated(scope: trio.CancelScope) -> None:
-    with received(signal.SIGTERM) as signals:
-        await anext(signals)
+async def _until_terminated(signals: AsyncIterator[int], scope: trio.CancelScope) -> None:
+    await anext(signals)
     scope.cancel()
