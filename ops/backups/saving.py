@@ -117,6 +117,15 @@ def locked(directory: Path) -> Iterator[None]:
     except AlreadyLocked as error:
         holder = "another process" if error.holder is None else f"process {error.holder}"
         raise Failure(f"{directory} is in use by {holder}, which is a backup or a node") from None
+    except PermissionError:
+        owner = (directory / "lock" if os.path.exists(directory / "lock") else directory).stat().st_uid
+        if owner == os.geteuid():
+            raise
+        raise Failure(
+            f"cannot save {directory}: permission denied for user id {os.geteuid()}, since the backups "
+            f"belong to id {owner}; save as that user, or change their owner; on hosts that share backups, "
+            "the user needs the same id"
+        ) from None
     try:
         give_to_owner(directory, lambda name: name == "lock")
         yield

@@ -57,7 +57,9 @@ def _is_missed(plan: Plan, last: Backup | None, now_s: float) -> bool:
 
 
 def _can_write(directory: Path) -> bool:
-    """Whether this process may write to ``directory``, or create it."""
+    """Whether this process may save backups in ``directory``, or create it."""
+    if os.path.exists(directory / "lock") and not os.access(directory / "lock", os.W_OK):
+        return False  # Another user has saved there, perhaps that of a host with other ids.
     while not os.path.exists(directory):
         directory = directory.parent
     return os.access(directory, os.W_OK | os.X_OK)

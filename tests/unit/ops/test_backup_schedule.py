@@ -7,6 +7,7 @@ import select
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -237,3 +238,23 @@ def test_a_backup_that_hangs_ends_when_its_node_is_killed(node: Node, tmp_path: 
         readers_gone = select.poll()
         readers_gone.register(pipe, select.POLLERR)
         assert readers_gone.poll(GUARD_S * 1000)
+
+
+@pytest.mark.parametrize(("mode", "is_warned"), [(0o666, False), (0o444, True)])
+async def test_a_node_warns_at_once_if_it_cannot_lock_a_writable_directory(
+    mode: int, is_warned: bool
+) -> None:
+    user, node = os.getuid(), Follower()
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder, capture_logs() as logs:
+        await trio.Path(folder).chmod(0o777)
+        await (lock := trio.Path(folder, "lock")).touch()
+        await lock.chmod(mode)
+        os.setreuid(user or 65534, -1)  # Root may write everything.
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(Schedule(Plan(Path(folder)), "n1", "", node).run)
+                await node.was_asked.wait()
+                nursery.cancel_scope.cancel()
+        finally:
+            os.setreuid(user, -1)
+    assert [one["event"] for one in logs] == ["this node cannot write backups"] * is_warned
