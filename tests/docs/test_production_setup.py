@@ -2,7 +2,7 @@
 print what it shows.
 
 A directory and a loopback address stand in for each host, and the unit's command line stands in for systemd.
-``tests/helpers/in_systemd.py`` runs the commands for root.
+``test_production_users.py`` and ``tests/helpers/in_systemd.py`` run the commands for root.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ UNIT = (ROOT / "ops" / "deploy" / "systemd" / "quorate.service").read_text(encod
 NODES = ("n1", "n2", "n3")
 STEP = re.compile(
     r"<!-- (?P<node>n\d) (?P<event>stops|starts) -->"
-    r"|<!-- (?:file: (?P<file>[\w.]+)|(?P<root>on each host)|runnable in production) -->\n"
+    r"|<!-- (?:file: (?P<file>[\w.]+)|(?P<root>on [\w ]+)|runnable in production) -->\n"
     r"```\w+\n(?P<block>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
@@ -100,8 +100,8 @@ def test_the_page_leads_to_a_cluster_with_users_zones_backups_and_metrics(tmp_pa
         audited = shell.run("cat n?/var/log/quorate/audit.log").splitlines()
         assert ("checkout", "refused") in {(one["user"], one["outcome"]) for one in map(json.loads, audited)}
 
-        prometheus = yaml.safe_load((tmp_path / "prometheus.yml").read_text(encoding="utf-8"))
-        [job], [rules] = prometheus["scrape_configs"], prometheus["rule_files"]
+        [job] = yaml.safe_load(re.findall(r"<<'END'\n(.*?)^END$", PAGE, re.MULTILINE | re.DOTALL)[0])
+        [rules] = re.findall(r"\^rule_files:/a\\  - ([\w.]+)", PAGE)
         assert f'job="{job["job_name"]}"' in (ROOT / "ops/deploy/prometheus" / rules).read_text("utf-8")
         assert all((tmp_path / "certs" / file).exists() for file in job["tls_config"].values())
         targets = job["static_configs"][0]["targets"]

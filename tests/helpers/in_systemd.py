@@ -22,7 +22,7 @@ from typing import Final
 from tests.helpers.devprocess import ROOT
 
 SUITE: Final = "bookworm"
-PACKAGES: Final = "dbus,python3-venv,systemd,systemd-sysv"
+PACKAGES: Final = "dbus,prometheus,python3-venv,systemd,systemd-sysv"
 ENVIRONMENT: Final = ("HOME=/root", "PATH=/usr/sbin:/usr/bin", "PIP_NO_INDEX=1", "PIP_FIND_LINKS=/wheels")
 RESTARTED_S: Final = 3
 """The unit starts a failed node again after 2 s. So this shows that it does not."""
@@ -149,13 +149,19 @@ def until(what: str, holds: Callable[[], bool], seconds: float = 60) -> None:
         time.sleep(0.2)
 
 
+def commands_of(page: str, mark: str) -> str:
+    """The blocks of a page of the guide that have this mark."""
+    text = (ROOT / "docs" / "run" / page).read_text(encoding="utf-8")
+    return "".join(re.findall(rf"<!-- {mark} -->\n```sh\n(.*?)```", text, re.DOTALL))
+
+
 def install(computer: Computer) -> None:
     """Runs the guide's commands, and expects that the node waits for another one."""
-    guide = (ROOT / "docs" / "run" / "cluster.md").read_text(encoding="utf-8")
-    commands = "".join(re.findall(r"<!-- on each host -->\n```sh\n(.*?)```", guide, re.DOTALL))
+    commands = commands_of("cluster.md", "on each host")
     computer.write("/etc/quorate.toml", SETTINGS.replace('["stuck"]', "[]") + 'n2 = "127.0.0.1:7501"\n')
     computer.write("/etc/quorate/n1.key", "")
     computer.run("sh", "-euc", f"cd /repository\n{commands}")
+    assert computer.run("id", "-u", "quorate") == "7400"
     until("it waits for n2", lambda: computer.unit("StatusText") == "waiting for node n2")
     computer.run("systemctl", "stop", "quorate")
     computer.run("rm", "-r", "/var/lib/quorate")
@@ -179,6 +185,51 @@ def serve(computer: Computer) -> None:
     assert [json.loads(line)["operation"] for line in audited] == ["backup"]
     warnings = computer.said("--priority=warning").splitlines()
     assert [json.loads(line)["event"] for line in warnings] == ["peer not connected"]  # to n2, before
+
+
+def change_id(computer: Computer) -> None:
+    """A node whose user had another id starts again after the upgrade's commands."""
+    commands = commands_of("upgrade.md", "changes the id")
+    for script in (commands.replace("7400", "900"), commands):
+        computer.run("systemctl", "stop", "quorate")
+        computer.run("sh", "-euc", script)
+        computer.run("systemctl", "start", "quorate")
+    save = ("snapshot", "save", "/var/backups/quorate", "--keep=1", "--url=quorate://127.0.0.1:7400")
+    computer.run("runuser", "-u", "quorate", "--", "/opt/quorate/bin/quorate", *save)
+
+
+def monitor(computer: Computer) -> None:
+    """Debian's unit for Prometheus starts after the guide's commands, with the job and the alerts. No node
+    has the job's addresses here."""
+    copies = """cd /root
+        for words in ca "client prometheus"; do /opt/quorate/bin/quorate cert $words; done
+        cd certs; cp /repository/ops/deploy/prometheus/quorate.rules.yaml ."""
+    commands = commands_of("cluster.md", "on the host of Prometheus").replace("10.0.0.", "127.83.0.")
+    computer.run("sh", "-euc", f"{copies}\n{commands}")
+
+    def answer(path: str) -> str:
+        program = (
+            f"import urllib.request as u; print(u.urlopen('http://127.0.0.1:9090/api/v1/{path}').read())"
+        )
+        return computer.run("python3", "-c", program, check=False)
+
+    until("Prometheus has the job", lambda: '"scrapePool":"quorate"' in answer("targets"))
+    assert "QuorateNodeDown" in answer("rules")
+    computer.run("systemctl", "stop", "prometheus")
+
+
+def stop_processes(computer: Computer) -> None:
+    """Each process of a host finishes its stop."""
+    computer.write("/etc/quorate.toml", f"processes = 2\n{SETTINGS}")
+    computer.run("systemctl", "restart", "quorate")
+    run = f"_SYSTEMD_INVOCATION_ID={computer.unit('InvocationID')}"
+    until("both processes run", lambda: computer.said(run).count('"node runs"') == 2)
+    computer.run("systemctl", "stop", "quorate")
+    until("both have logged their stop", lambda: computer.said(run).count('"node stopped"') == 2)
+    assert computer.unit("Result") == "success"
+    computer.run("rm", "-r", "/var/lib/quorate")
+    computer.write("/etc/quorate.toml", SETTINGS)
+    computer.run("systemctl", "start", "quorate")
 
 
 def fail(computer: Computer) -> None:
@@ -225,15 +276,15 @@ def main() -> None:
     folder = Path(sys.argv[1]).resolve()
     debian, wheels = folder / SUITE, folder / "wheels"
     [wheel] = (ROOT / "dist").glob("quorate-*.whl")
-    if not (debian / "complete").exists():
+    if not (debian / "complete").exists() or (debian / "complete").read_text() != PACKAGES:
         shutil.rmtree(debian, ignore_errors=True)
         options = ("--variant=minbase", f"--include={PACKAGES}")
         subprocess.run(["debootstrap", *options, SUITE, debian], check=True)
-        (debian / "complete").touch()
+        (debian / "complete").write_text(PACKAGES)
     subprocess.run([sys.executable, "-m", "pip", "download", "--quiet", "--dest", wheels, wheel], check=True)
     computer = Computer(debian, wheels)
     try:
-        for step in (install, serve, fail, hang, misconfigure, remove):
+        for step in (install, serve, change_id, monitor, stop_processes, fail, hang, misconfigure, remove):
             began = time.monotonic()
             step(computer)
             print(f"{step.__name__}: {time.monotonic() - began:.1f} s", flush=True)
