@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -123,19 +125,24 @@ def test_bad_arguments_give_a_line(
 
 
 @pytest.fixture(scope="module")
-def noticed() -> dict[str, str]:
-    """By name, for all bugs that are noticed quickly: whether they were noticed now."""
-    done = subprocess.run(
-        [sys.executable, "-m", "tests.mutations.quick"],
-        cwd=ROOT,
-        check=True,
-        stdout=subprocess.PIPE,
-        text=True,
-        env={**os.environ, "PYTHONHASHSEED": "0"},
-    )
-    return dict(line.split() for line in done.stdout.splitlines())  # type: ignore[misc]  # two words each
+def is_noticed() -> Iterator[Callable[[str], bool]]:
+    """One process tries the bugs in order. A test waits only for its own, so they share no timeout."""
+    command, env = [sys.executable, "-m", "tests.mutations.quick"], {**os.environ, "PYTHONHASHSEED": "0"}
+    found: dict[str, str] = {}
+
+    def wait_for(name: str) -> bool:
+        while name not in found:
+            tried, result = next(trying.stdout).split()
+            found[tried] = result
+        return found[name] == "1"
+
+    with subprocess.Popen(
+        command, cwd=ROOT, stdout=subprocess.PIPE, text=True, env=env, start_new_session=True
+    ) as trying:
+        yield wait_for
+        os.killpg(trying.pid, signal.SIGKILL)  # With the fork that tries a bug.
 
 
 @pytest.mark.parametrize("name", QUICK)
-def test_a_planted_bug_that_is_quickly_noticed_is_noticed(name: str, noticed: dict[str, str]) -> None:
-    assert noticed[name] == "1"
+def test_a_planted_bug_that_is_quickly_noticed_is_noticed(name: str, is_noticed) -> None:
+    assert is_noticed(name)
