@@ -45,6 +45,9 @@ ROWS_A_SLICE: Final = 250
 SESSIONS_A_SLICE: Final = 5000
 """The maximum number of sessions that one cleanup step searches for deferred commands."""
 
+SEEKS_A_SLICE: Final = 4
+"""Each cleanup step counts as this many seeks. The real number depends on when the rows were flushed."""
+
 _WAITERS: Final = 0
 _HOLDINGS: Final = 1
 _ROWS: Final = 2
@@ -192,6 +195,7 @@ class Deleting:
         _, phase, packed = OF_TARGET.unpack_from(payload)
         key = target_of(packed)
         cursor = payload[OF_TARGET.size :]
+        self._tables.work.seeks += SEEKS_A_SLICE
         if phase == _WAITERS:
             following = self.dismiss(key, cursor)
         elif phase == _HOLDINGS:
@@ -256,21 +260,34 @@ class Deleting:
         left = self._rows_max
         for number in self._tables.numbers(target, first, start):
             table = self._tables.table(table_prefix(*key, number))
-            for at, _ in list(islice(table.scan(start if number == first else b""), left)):
+            last: bytes | None = None
+            for at in self._keys(table.scan(start if number == first else b""), left):
                 table.delete(at)
                 left -= 1
-                if not left:
-                    return bytes((number,)) + at
+                last = at
+            if last is not None and (not left or self._tables.work.is_spent):
+                return bytes((number,)) + last
         return None
 
     def _history(self, key: Target, target: bytes, cursor: bytes) -> bytes | None:
         history = self._histories.of(key, target)
-        event_ids = [event_id for event_id, _ in islice(history.table.appended(cursor), self._rows_max)]
+        event_ids = self._keys(history.table.appended(cursor), self._rows_max)
         self._histories.drop(history, (), event_ids, {})
-        if len(event_ids) == self._rows_max:
+        if len(event_ids) == self._rows_max or (event_ids and self._tables.work.is_spent):
             return event_ids[-1]
         self._histories.dropped(history)
         return None
+
+    def _keys(self, rows: Iterator[tuple[bytes, bytes]], count: int) -> list[bytes]:
+        """Returns the keys of up to ``count`` rows. Stops after the row that spends the budget."""
+        work = self._tables.work
+        keys: list[bytes] = []
+        for key, row in islice(rows, count):
+            keys.append(key)
+            work.count_row(len(row))
+            if work.is_spent:
+                break
+        return keys
 
 
 def _close_unless_held(context: HostContext, key: Target) -> int:

@@ -119,11 +119,13 @@ class Ending:
         """Does one bounded step of the cleanup after an ended session. Returns whether the cleanup is
         finished, apart from ``_skipped`` and from slots that are frozen for a move to another group. These
         are skipped until the group serves them again or has given them up."""
-        left = self._rows_max
+        left, work = self._rows_max, self._tables.work
         self._skipped.clear()
         for dedup in list(session.dedups.values()):
             if dedup.slot not in self._slots.epochs:  # Frozen: a change would not reach the target group.
                 continue
+            if work.is_spent:
+                return False
             if not dedup.is_loaded:
                 dedup.load_all()
             left = self._holdings(dedup.session, dedup.slot, left - STEP_ROWS)
@@ -131,6 +133,7 @@ class Ending:
                 self._skipped[dedup.slot] = None
                 left += STEP_ROWS  # Otherwise such slots could use up every slice.
                 continue
+            work.seeks += 1
             if left > 0:
                 left = self._unsent.take_back(dedup, left)
             if left > 0:

@@ -2,6 +2,9 @@
 
 A state machine's timer calls its method ``timer``. A timer of the host goes to the part that armed it, by the
 ``HostTimer`` in the first byte of its payload. ``timers.py`` stores the timers.
+
+A timer that walks over rows counts its work in ``Tables.work``. From feature level 15 on, it stops once that
+budget is spent, and arms a timer for the rest. The remaining due timers wait for the next FIRE.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from quorate.primitives.host.slots import DueTimer, Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.two_phase.participant import Participant
-from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS, LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.levels import LEVEL_OF_BUDGETS, LEVEL_OF_INTERRUPTIONS, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import FIXED_REVISIONS, Fire
 
@@ -108,8 +111,11 @@ class Firing:
             elif apart:
                 timers.sort(key=_is_timer_apart)
         rows_max = ROWS_A_FIRE_MAX // 2 if context.level >= LEVEL_OF_LARGE_KEY_SPACES else ROWS_A_FIRE_MAX
+        work = self._tables.work
+        work.renew()
+        work.is_limited = context.level >= LEVEL_OF_BUDGETS
         for _, handle, slot in timers:
-            if written > rows_max:
+            if written > rows_max or work.is_spent:
                 break
             self._tables.begin()
             context.enter(self._slots.moved.get(slot))
@@ -133,6 +139,7 @@ class Firing:
             ):
                 self._fire_machine(instance, handle, payload)
             written += self._tables.written()
+        work.is_limited = False
         if is_fixed:
             context.revision = last_revision
         return fired, written

@@ -65,6 +65,8 @@ _BEFORE: Final = 8
 _REPLACED: Final = 16
 """A kind of trimming timer: it removes the old values that the events of one revision replaced. Its payload
 has that revision, or the id of the last event processed so far."""
+_RELEASED: Final = 32
+"""A kind of trimming timer: it releases the event in its payload, which an earlier timer has postponed."""
 _NO_EVENT_ID: Final = bytes(_EVENT_ID_BYTES)
 _HISTORY_BYTES: Final = 140
 """The memory of a :class:`History`, without its table."""
@@ -249,7 +251,7 @@ class Histories:
                 timers.arm(deadline_ms, HOST_TARGET, payload)
             history.armed |= kind
 
-    def release(self, history: History, event_id: bytes) -> None:
+    def release(self, history: History, event_id: bytes, timers: Timers, log_time_ms: int) -> None:
         """Allows the row of a watch event to be removed. A primitive such as a map stores a value only in the
         event that wrote it, so that row is kept for as long as the value is needed.
 
@@ -259,8 +261,13 @@ class Histories:
         if event_id <= history.floor:
             history.table.delete(event_id)
             return
+        work = self._tables.work
+        if work.is_spent:  # The row must be read and written, and may be large.
+            self._arm_requested_trim(history.target, timers, _RELEASED, event_id, log_time_ms)
+            return
         row = history.table.get(event_id)
         if row is not None and row[1] & KEPT:
+            work.count_row(2 * len(row))
             history.table.put(event_id, b"".join((row[:1], bytes((row[1] & ~KEPT,)), row[2:])))
 
     def forget_until(
@@ -292,24 +299,32 @@ class Histories:
         if kind == _REPLACED:
             self._free_replaced(history, timers, until, log_time_ms)
             return
+        if kind == _RELEASED:
+            self.release(history, until, timers, log_time_ms)
+            return
         history.armed &= ~kind
         self._touch(history)
         old_ms = log_time_ms - self._age_ms
-        rows = list(islice(history.table.appended(history.floor), self._slice))
+        work, floor = self._tables.work, history.floor
+        work.seeks += 1
+        is_done = False
         outdated: list[bytes] = []
         """The event ids of replaced values that are no longer needed."""
         kept: dict[bytes, bytes] = {}
         gone: list[bytes] = []
-        for event_id, row in rows:
+        for event_id, row in islice(history.table.appended(floor), self._slice):
+            work.count_row(len(row))
             _, flags, at_ms, _ = HEAD.unpack_from(row)
             if until:
                 if event_id[:8] > until:
-                    break
-                if kind == _BEFORE and event_id[:8] == until:
+                    is_done = True
+                elif kind == _BEFORE and event_id[:8] == until:
                     self._arm_requested_trim(history.target, timers, _REPLACED, until, log_time_ms)
-                    break
+                    is_done = True
             elif at_ms > old_ms and history.count <= self._count_max and history.bytes <= self._bytes_max:
                 self._arm(history, timers, _AGING, at_ms + self._age_ms + AGE_SLACK_MS)
+                is_done = True
+            if is_done:
                 break
             history.floor = event_id
             history.count -= 1
@@ -324,14 +339,15 @@ class Histories:
                 kept[event_id] = row
             else:
                 gone.append(event_id)
-        else:
-            if history.count:
-                if not rows:
-                    raise InvariantViolation(f"a history lacks {history.count} events that it counts")
-                if until:
-                    self._arm_requested_trim(history.target, timers, kind, until, log_time_ms)
-                else:
-                    self._arm(history, timers, _SLICING, log_time_ms)
+            if work.is_spent:
+                break
+        if history.count and not is_done:
+            if history.floor == floor:
+                raise InvariantViolation(f"a history lacks {history.count} events that it counts")
+            if until:
+                self._arm_requested_trim(history.target, timers, kind, until, log_time_ms)
+            else:
+                self._arm(history, timers, _SLICING, log_time_ms)
         self.drop(history, outdated, gone, kept)
 
     def _free_replaced(self, history: History, timers: Timers, after: bytes, log_time_ms: int) -> None:
@@ -342,11 +358,16 @@ class Histories:
         of earlier revisions must have been removed from the history.
         """
         table, revision = history.table, after[:8]
+        work = self._tables.work
+        work.seeks += 1
+        rows: list[tuple[bytes, bytes]] = []
         # The history may have been trimmed further meanwhile.
-        rows = list(islice(table.appended(max(after, history.floor)), self._slice))
-        for event_id, row in rows:
+        for event_id, row in islice(table.appended(max(after, history.floor)), self._slice):
+            work.count_row(len(row))
             if event_id[:8] != revision:
-                return
+                break
+            rows.append((event_id, row))
+        for event_id, row in rows:
             after = event_id
             if not row[1] & HAS_PREVIOUS:
                 continue

@@ -14,7 +14,9 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from quorate.primitives.host.layout import HostTable, after, host_prefix, timer_slot
+from quorate.primitives.host.budget import unlimited
+from quorate.primitives.host.layout import PREFIX, HostTable, after, host_prefix, timer_slot
+from quorate.primitives.host.ranges import RangeReader, under
 from quorate.primitives.host.sessions import Session, SlotSessions
 from quorate.primitives.host.tables import BufferedTable, Rows, Tables
 from quorate.primitives.host.timers import TimerCount, Timers, read_timer
@@ -117,6 +119,7 @@ class Slots:
         self._queue: list[tuple[int, int]] = []
         """The items of ``_firsts`` as a heap of ``(deadline, slot)``. Outdated items are removed lazily."""
         self._load(rows)
+        self._find_first_timers(rows)
 
     def _load(self, rows: Rows) -> None:
         prefix = host_prefix(GROUP_SLOT, HostTable.OWNED)
@@ -137,6 +140,16 @@ class Slots:
             self.frozen[U64.unpack_from(key, len(prefix))[0]] = frozen
             for slot in frozen.slots:
                 self._stop(slot)
+
+    def _find_first_timers(self, rows: Rows) -> None:
+        """Finds the earliest timer of each moved slot. There may be thousands of these, mostly empty."""
+        reader = RangeReader(under([host_prefix(slot, HostTable.TIMER) for slot in self.moved]))
+        firsts: dict[int, bytes] = {}
+        for key, _ in reader.read(rows, unlimited()):
+            firsts[key[0] << 8 | key[1]] = key[PREFIX.size :]
+            reader.skip_range()
+        for slot, moved in self.moved.items():
+            moved.timers.begin_with(firsts.get(slot))
 
     def _add_moved(self, slot: int, epoch: int, offset_ms: int, since: int) -> MovedSlot:
         timers = Timers(self._tables, self.timers.count, slot)

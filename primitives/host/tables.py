@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, NoReturn, Protocol
 
 from sortedcontainers import SortedList
 
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.host.layout import after as following
 from quorate.primitives.replicated import machine
 
@@ -41,6 +42,12 @@ _GAP_BYTES: Final = 150
 _ROWS_DIVISOR: Final = 8
 """One group's read cache may take this fraction (1/8) of a shared budget. Freeing a larger cache would take
 too long."""
+
+FIRE_SEEKS: Final = 128
+FIRE_ROWS: Final = 8000
+FIRE_BYTES: Final = 16 << 20
+"""The budget of one FIRE record. It affects replicated state. It is larger than that of a round, because each
+record takes a round of consensus, and timers must keep up with the writers."""
 
 _UNBOUNDED: Final = 1 << 62
 
@@ -129,6 +136,7 @@ class Tables:
         "failure",
         "object_bytes",
         "undo",
+        "work",
     )
 
     def __init__(
@@ -162,6 +170,9 @@ class Tables:
         """The changes of the current command, in order."""
         self.failure: Exception | None = None
         """The error that a table raised in the current command, in case the state machine catches it."""
+        self.work: Final = WorkBudget(FIRE_SEEKS, FIRE_ROWS, FIRE_BYTES)
+        """The work of the last FIRE record. It is limited only while that record is applied."""
+        self.work.is_limited = False
 
     def table(self, prefix: bytes) -> BufferedTable:
         """Returns the state machine's table whose stored keys begin with ``prefix``. The object is cached

@@ -75,6 +75,14 @@ class Timers:
         """The key at which scans start that skip the timers of users' state machines. Invariant:
         ``_counted_from <= handle`` for every other timer."""
 
+    def begin_with(self, first: bytes | None) -> None:
+        """Tells a new object the handle of the earliest stored timer, or None if there is none. That saves
+        :meth:`first_ms` a seek."""
+        self._known = True
+        if first is not None:
+            self._set_first(first)
+            self._from = first
+
     def restore(self, key: bytes, previous: bytes | None) -> None:
         """Decrements the group's count of created timers, when the command that created a timer is undone.
         The timer's row is undone separately, so both arguments are ignored."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.settings import EngineSettings
@@ -33,3 +34,15 @@ class NodeContext:
         self.working_peers: Final = self.forwarding.working_peers
         """Like ``connected_peers``, but without the peers that are sidelined because their disks hang."""
         self.disk: Final = Disk()
+        self.applying_work: Final = WorkBudget()
+        """This round's budget for entries that fire timers or move slots, in all groups together."""
+        self.measuring_work: Final = WorkBudget()
+        """Its budget for measuring the rows of snapshots and moving slots."""
+        self.exporting_work: Final = WorkBudget()
+        """Its budget for reading the rows of moving slots."""
+
+    def begin_round(self) -> None:
+        """Renews the budgets of the background jobs; see ``primitives/host/budget.py``."""
+        self.applying_work.renew()
+        self.measuring_work.renew()
+        self.exporting_work.renew()

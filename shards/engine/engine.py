@@ -8,7 +8,7 @@ It is synchronous, and has no socket, thread or clock of its own. A driver puts 
    batch. The write only fills buffers. Batches are numbered, and that number is what ``sync_round`` names.
 3. Request a sync. It runs on another thread, covers all earlier batches, and returns as an event.
 4. ``_apply``: apply committed entries, answer their requests, serve reads, and send events to watches.
-5. Do a slice of each long job: flushes, snapshots, slot moves and hashes.
+5. Do a slice of each long job: flushes, snapshots, slot moves and hashes (``primitives/host/budget.py``).
 
 No round waits for the disk. A message that promises something waits instead, in a ``SyncWait``:
 
@@ -152,6 +152,7 @@ class Engine:
         self.counts: Final = Counts(clock, settings.slow_ms)
         self.journal: Final = Journal(self.counts, now_ms)
         context = NodeContext(node, boot_id, settings, self.counts)
+        self._context: Final = context
         self.outbox: Final = context.outbox
         self.forwarding: Final = context.forwarding
         self.disk: Final = context.disk
@@ -423,6 +424,7 @@ class Engine:
         now_us = self._clock.monotonic_us()
         now_ms = now_us // 1000
         self.counts.round_us = now_us
+        self._context.begin_round()
         # While there are watches, send no answers early: a client returns from a call only when its watches
         # have the call's events.
         self.outbox.send = None if self.watches.streams else send
@@ -604,7 +606,7 @@ class Engine:
         budget = self.settings.apply_bytes // max(1, applying) + 1
         for driver in active.values():
             if driver.applying.may_apply:
-                if driver.apply(now_ms, self.outbox, budget):
+                if driver.apply(now_ms, self.outbox, budget, self._context.applying_work):
                     self._jobs.members.changed(driver)
                 self._flushes.changed(now_ms, driver.group)
             driver.serve(now_ms, self.outbox)

@@ -19,8 +19,9 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final
 
+from quorate.primitives.host.budget import ROWS_A_ROUND, WorkBudget
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.layout import HostTable, after, host_prefix, timer_slot
+from quorate.primitives.host.layout import HostTable, host_prefix, timer_slot
 from quorate.primitives.host.moving.staging import (
     DELETE,
     DROP,
@@ -30,6 +31,7 @@ from quorate.primitives.host.moving.staging import (
     encode_head,
     next_digest,
 )
+from quorate.primitives.host.ranges import RangeReader, under
 from quorate.primitives.host.sessions import (
     ALIVE,
     CLOSING,
@@ -44,10 +46,6 @@ from quorate.primitives.host.tables import Rows, Sink
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U16, U64
 
-ROWS_A_CHUNK: Final = 4000
-"""The maximum number of rows that one call of :meth:`SlotExport.stage` examines."""
-_ROW_BYTES: Final = 1024
-"""A row that is read but not sent counts against ``ROWS_A_CHUNK`` as ``1 + len(row) // _ROW_BYTES`` rows."""
 ACTIVATION: Final = struct.Struct(">16sQQI")
 """The hash of all chunks, the source's revision, the number of its timers, and the number of slots with the
 source's level in the upper byte. A :data:`SLOT_TIME` for each slot follows, then the numbers of sessions that
@@ -115,11 +113,10 @@ class SlotExport:
         self._timers: dict[bytes, int] = {}
         """The slot of each timer to export from the group's timer table, by handle. It has only the timers
         seen so far."""
-        ranges = [(U16.pack(slot), after(U16.pack(slot))) for slot in sorted(slots)]
+        prefixes = [U16.pack(slot) for slot in slots]
         if self._original:
-            ranges.append((_TIMERS, after(_TIMERS)))
-        self._to_copy: list[tuple[bytes, bytes | None]] = ranges
-        """Ranges of keys that are not copied yet."""
+            prefixes.append(_TIMERS)
+        self._to_copy: Final = RangeReader(under(prefixes))
         self._drops: list[tuple[bytes, bytes]] = []
         self._dirty: dict[bytes, None] = {}
         """The keys of changed rows that must still be sent, in the form that the keys have in the target
@@ -136,13 +133,13 @@ class SlotExport:
         """About how many rows are still to be sent: at least 1 until the first pass over the slots is
         finished."""
         sessions = 0 if self._sessions is None else len(self._sessions)
-        return len(self._to_copy) + len(self._drops) + len(self._dirty) + sessions
+        return self._to_copy.left + len(self._drops) + len(self._dirty) + sessions
 
     @property
     def is_scanned(self) -> bool:
         """Whether the initial scan of the moving slots' rows is finished. Rows that changed meanwhile may
         still have to be sent."""
-        return not self._to_copy
+        return not self._to_copy.left
 
     @property
     def is_complete(self) -> bool:
@@ -150,22 +147,21 @@ class SlotExport:
         returned all their rows."""
         return self._sessions is not None and not self.left
 
-    def stage(self, bytes_max: int) -> bytes | None:
+    def stage(self, bytes_max: int, budget: WorkBudget | None = None) -> bytes | None:
         """Returns the body of the next chunk of rows for the slots' new group, which exceeds ``bytes_max`` by
-        at most about one row. Returns None if none of the examined rows had to be sent. Each call reads at
-        most a few thousand rows from the store.
+        at most about one row. Returns None if none of the examined rows had to be sent. It reads until
+        ``budget`` is spent, which is that of a whole round unless given.
 
         The store must already have the rows of the last flush, or outdated rows would be sent.
         """
         parts = [] if self.chunks else [encode_head({slot: epoch + 1 for slot, epoch in self.slots.items()})]
         size = 0
-        for part in self._changes():
-            if part:
-                parts.append(part)
-                self.sent += 1
-                size += len(part)
-                if size >= bytes_max:
-                    break
+        for part in self._changes(budget or WorkBudget()):
+            parts.append(part)
+            self.sent += 1
+            size += len(part)
+            if size >= bytes_max:
+                break
         if not parts:
             return None
         body = b"".join(parts)
@@ -173,22 +169,21 @@ class SlotExport:
         self._digest = next_digest(self._digest, body)
         return body
 
-    def _changes(self) -> Iterator[bytes]:
-        """Yields the next encoded row changes to send to the moving slots' new group. Yields ``b""`` for a
-        row that was examined but need not be sent."""
-        looked_at = 0
-        while self._to_copy:
-            for part in self._copy(ROWS_A_CHUNK - looked_at):
-                looked_at += 1
-                yield part
-            if looked_at >= ROWS_A_CHUNK:
-                return
+    def _changes(self, budget: WorkBudget) -> Iterator[bytes]:
+        """Yields the next encoded row changes to send to the moving slots' new group."""
+        yield from self._copy(budget)
+        if self._to_copy.left:
+            return
         while self._drops:
             yield encode_change(DROP, *self._drops.pop(0))
         # Take many keys at once: each search for a dict's first key steps over all its deleted entries.
-        for key in list(islice(self._dirty, ROWS_A_CHUNK - looked_at)):
+        for key in list(islice(self._dirty, ROWS_A_ROUND)):
+            if budget.is_spent:
+                return
             del self._dirty[key]
-            yield self._current(key)
+            change = self._current(key)
+            budget.count_row(len(change))
+            yield change
         # Sessions go last: until the freeze, any session may begin to use the slots. Their deduplication
         # tables are rows of the slots, and were copied above.
         if not self._is_frozen or self._dirty:
@@ -198,34 +193,20 @@ class SlotExport:
         while self._sessions:
             yield self._session(self._sessions.pop())
 
-    def _copy(self, count: int) -> Iterator[bytes]:
-        """Yields up to ``count`` rows of the first key range that is not copied yet. Skips rows that have
-        changed since the export began, because they are sent later anyway. Otherwise the scan would never
-        reach the end of a table that grows faster than it is sent."""
-        start, end = self._to_copy[0]
-        is_timer = start.startswith(_TIMERS)
-        for key, row in self._rows.scan(start, end):
-            if count <= 0:
-                return
-            count -= 1
-            self._to_copy[0] = key + b"\0", end
+    def _copy(self, budget: WorkBudget) -> Iterator[bytes]:
+        """Yields the next rows that are not copied yet. Skips rows that have changed since the export began,
+        because they are sent later anyway. Otherwise the scan would never reach the end of a table that grows
+        faster than it is sent."""
+        for key, row in self._to_copy.read(self._rows, budget):
             target_key = key
-            if is_timer:
+            if key.startswith(_TIMERS):
                 handle, slot = key[len(_TIMERS) :], timer_slot(row)
                 if slot not in self._original:
-                    yield b""
                     continue
                 self._timers[handle] = slot
                 target_key = _timer_key(slot, handle)
-            if target_key in self._dirty:
-                weight = len(row) // _ROW_BYTES
-                count -= weight
-                for _ in range(1 + weight):
-                    yield b""
-            else:
+            if target_key not in self._dirty:
                 yield encode_change(PUT, target_key, row)
-        if count > 0:
-            self._to_copy.pop(0)
 
     def _current(self, key: bytes) -> bytes:
         """Encodes the current state of the row ``key`` as a change to send to the slots' new group."""

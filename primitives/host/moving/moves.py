@@ -35,15 +35,16 @@ Before that deadline, the client attaches the slot to its own lease in the targe
 from __future__ import annotations
 
 import struct
-from collections.abc import Container, Iterator
+from collections.abc import Container
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.host.catalog import NAMES, decode_found, listed_row
+from quorate.primitives.host.budget import WorkBudget, unlimited
+from quorate.primitives.host.catalog import decode_found, listed_row
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.history import Histories
 from quorate.primitives.host.instances import Instances
-from quorate.primitives.host.layout import HostTable, after, host_prefix, table_prefix
+from quorate.primitives.host.layout import HostTable, after, host_prefix
 from quorate.primitives.host.moving.export import (
     ACTIVATION,
     LEVEL_SHIFT,
@@ -60,6 +61,7 @@ from quorate.primitives.host.moving.staging import (
     decode_head,
     next_digest,
 )
+from quorate.primitives.host.moving.survey import SlotSurvey
 from quorate.primitives.host.sessions import (
     CLOSING,
     ENDED,
@@ -73,7 +75,7 @@ from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_RESERVATIONS
-from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
+from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.position import REVISION_GAP
 from quorate.primitives.wire.records import (
     FOLLOWS_MOVES,
@@ -128,6 +130,7 @@ class Moves:
         "_sessions",
         "_slots",
         "_staged",
+        "_survey",
         "_tables",
         "_two_phase",
         "ending",
@@ -160,6 +163,8 @@ class Moves:
         self._staged: Final = StagedRows()
         self._exports: Final[list[SlotExport]] = []
         self._arrived: Final = arrived
+        self._survey: SlotSurvey | None = None
+        """What :meth:`read_ahead` has read for the next record."""
         self.ending: Final[list[int]] = []
         """Ended sessions whose cleanup must begin or continue. The applier arms their timers."""
 
@@ -172,6 +177,27 @@ class Moves:
         """Returns how far this group has got with receiving the slots of the move with the id ``move``: the
         move's state, its attempt and the number of chunks received."""
         return MoveProgress(*self._read(move)[:3])
+
+    def read_ahead(self, record: Move, budget: WorkBudget) -> bool:
+        """Reads a slice of the rows that an ACTIVATE or RELEASE record needs. Returns whether all are read.
+
+        Everything must be flushed, and ``record`` must be the next to be applied. Its effect is the same with
+        and without this call.
+        """
+        if self._survey is None:
+            self._survey = self._new_survey(record)
+        return self._survey.advance(budget)
+
+    def _new_survey(self, record: Move) -> SlotSurvey:
+        if record.step == MoveStep.ACTIVATE:
+            return SlotSurvey(self._rows, self._read(record.move).slots, with_timers=True)
+        frozen = self._slots.frozen.get(record.move)
+        return SlotSurvey(self._rows, {} if frozen is None else frozen.slots, with_timers=False)
+
+    def _finished_survey(self, record: Move) -> SlotSurvey:
+        survey = self._survey or self._new_survey(record)
+        survey.advance(unlimited())
+        return survey
 
     def apply(self, record: Move) -> bytes:
         """Applies a record with one step of a slot move, such as freezing the slots in their old group or
@@ -196,6 +222,7 @@ class Moves:
                 code = Code.BAD_REQUEST
         except (struct.error, BadRecord):  # A malformed body. It is decoded before anything changes.
             code = Code.BAD_REQUEST
+        self._survey = None
         result = b""
         if step in (MoveStep.STAGE, MoveStep.ACTIVATE, MoveStep.REFUSE):
             result = encode_progress(self.progress(record.move))
@@ -311,9 +338,11 @@ class Moves:
         slots.timers.count.made = max(slots.timers.count.made, timers_made)
         inherited = list(self._rows.scan(staged_prefix(move), after(staged_prefix(move))))
         since = context.revision + len(inherited)
+        survey = self._finished_survey(record)
         for slot, epoch in incoming.slots.items():
-            slots.add(slot, epoch, times[slot] - context.group_time_ms, since)
-            self._list_names(slot)
+            moved = slots.add(slot, epoch, times[slot] - context.group_time_ms, since)
+            moved.timers.begin_with(survey.first_timers.get(slot))
+            self._list_names(slot, survey.names[slot])
         if level >= LEVEL_OF_RESERVATIONS:
             self._two_phase.arrived(incoming.slots)
         for key, row in inherited:  # Each arriving session needs a new revision as its session number.
@@ -336,15 +365,10 @@ class Moves:
         self._histories.forget_slots(slots)
         self._tables.forget_slots(slots)
 
-    def _names(self, slot: int) -> Iterator[tuple[bytes, bytes]]:
-        prefix = table_prefix(slot, CATALOG_ID, 0, NAMES)
-        for key, row in self._rows.scan(prefix, after(prefix)):
-            yield key[len(prefix) :], row
-
-    def _list_names(self, slot: int) -> None:
+    def _list_names(self, slot: int, names: list[tuple[bytes, bytes]]) -> None:
         """Adds the names of the primitives in a newly arrived slot to the group's table of all names."""
         listed = self._context.group_names()
-        for name, row in self._names(slot):
+        for name, row in names:
             self._tables.begin()
             listed.put(name, listed_row(slot, decode_found(row)))
 
@@ -409,8 +433,9 @@ class Moves:
             return Code.OK
         self._begin_clean(present.slots)
         listed = self._context.group_names()
+        survey = self._finished_survey(record)
         for slot in present.slots:
-            for name, _ in self._names(slot):
+            for name, _ in survey.names[slot]:
                 self._tables.begin()
                 listed.delete(name)
             self._staged.drop_prefix(U16.pack(slot))

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.host.layout import HostTable, after, host_prefix
+from quorate.primitives.host.ranges import RangeReader, under
 from quorate.primitives.levels import LEVEL_OF_CLAIMS
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.records import U16
@@ -20,9 +22,6 @@ from quorate.shards.replica.interfaces.surroundings import NEVER_MS
 from quorate.shards.replica.system.levels import FORMER_LEVELS
 from quorate.shards.replica.system.state import SlotMove
 
-SLICE_ROWS: Final = 2000
-SLICE_BYTES: Final = 1 << 20
-"""One round measures at most about this much."""
 BYTES_A_SECOND: Final = 384 << 20
 REPEAT_MS: Final = 250
 WAITING_REPEAT_MS: Final = 1000
@@ -64,30 +63,25 @@ class Permit:
         self.again_ms = NEVER_MS
         self._rows: Final = rows
         self._ranges: Final = ranges
-        self._unread: list[_Range] = []
+        self._unread = RangeReader(())
         self.measured = 0
 
     @property
     def is_measuring(self) -> bool:
         """Whether some rows have yet to be measured."""
-        return bool(self._unread)
+        return self._unread.left > 0
 
     def begin_measuring(self, now_ms: int) -> None:
         """Starts with the first row."""
-        self._unread = list(reversed(self._ranges))
+        self._unread = RangeReader(self._ranges)
         self.measured, self.began_ms, self.again_ms = 0, now_ms, NEVER_MS
 
-    def measure(self, now_ms: int, pace: Pace) -> None:
-        """Adds a slice of the rows to ``measured``."""
+    def measure(self, now_ms: int, pace: Pace, budget: WorkBudget) -> None:
+        """Adds rows to ``measured`` until ``budget`` is spent."""
         size = count = 0
-        while self._unread and count < SLICE_ROWS and size < SLICE_BYTES:
-            start, end = self._unread.pop()
-            for key, row in self._rows.scan(start, end):
-                size += len(key) + len(row) + _LENGTHS_BYTES
-                count += 1
-                if count >= SLICE_ROWS or size >= SLICE_BYTES:
-                    self._unread.append((key + b"\0", end))
-                    break
+        for key, row in self._unread.read(self._rows, budget):
+            size += len(key) + len(row) + _LENGTHS_BYTES
+            count += 1
         self.measured += size
         pace.took(now_ms, size, count)
 
@@ -102,6 +96,7 @@ class Permits:
         self._levels: Final = context.forwarding.levels
         self._send: Final = context.outbox.peer
         self._unclaimed_bytes: Final = context.settings.unclaimed_bytes
+        self._work: Final = context.measuring_work
         self._store: Final = store
         self._claims: Final = claims
         self._open: Final[dict[int, Permit]] = {}
@@ -118,7 +113,7 @@ class Permits:
 
     def for_move(self, now_ms: int, driver: GroupDriver, move: SlotMove) -> Permit:
         """Asks for room for moving slots, on all nodes of the group that gets them."""
-        ranges: list[_Range] = [(U16.pack(slot), after(U16.pack(slot))) for slot in move.slots]
+        ranges = under([U16.pack(slot) for slot in move.slots])
         return self._ask(now_ms, driver, ranges, group=move.target, move=move.id, node=None)
 
     def _ask(
@@ -166,7 +161,7 @@ class Permits:
             self._measure(now_ms, self._measuring.pop(0))
 
     def _measure(self, now_ms: int, permit: Permit) -> None:
-        permit.measure(now_ms, self._pace)
+        permit.measure(now_ms, self._pace, self._work)
         if permit.is_measuring:
             self._measuring.append(permit)
         elif permit.measured <= self._unclaimed_bytes:

@@ -65,6 +65,9 @@ FAST_CHUNKS_MAX: Final = 16
 ``FROZEN_CHUNKS_MAX``, because chunks that are unacknowledged at the freeze count toward that limit."""
 FROZEN_CHUNKS_MAX: Final = 32
 """The maximum number of unacknowledged chunks once the slots are frozen."""
+UNACKNOWLEDGED_BYTES_MAX: Final = 2 << 20
+"""No further chunk is sent while this many bytes are unacknowledged. A chunk is at least as large as its
+largest row, and the target's nodes may have to log all unacknowledged chunks in one round."""
 FREEZE_ROWS: Final = 256
 """The slots are frozen once about this many rows are left to copy. The threshold doubles after each check
 that fails."""
@@ -187,6 +190,7 @@ class OutgoingMove:
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups
         self._outbox: Final = context.outbox
+        self._work: Final = context.exporting_work
         self._driver: Final = driver
         self._epochs: Final = epochs
         self._sender: Final = sender
@@ -443,10 +447,12 @@ class OutgoingMove:
         while len(self._unacknowledged) < chunks_max and not self._is_lap_sent(export):
             if is_paced and now_ms < self._sender.free_ms:
                 return
+            if sum([len(sent) for sent in self._unacknowledged.values()]) >= UNACKNOWLEDGED_BYTES_MAX:
+                return
             number = export.chunks
-            body = export.stage(CHUNK_BYTES)
+            body = export.stage(CHUNK_BYTES, self._work)
             if body is None:
-                if export.left:  # The export has read many rows, but found nothing to send yet.
+                if export.left:  # The round's budget is spent.
                     self._continue()
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))

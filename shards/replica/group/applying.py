@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import Applied, Applier, has_sessions, stored_revision
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.requests import level_of_record
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
@@ -19,9 +20,12 @@ from quorate.primitives.wire.records import (
     BadRecord,
     Command,
     Fire,
+    Kind,
+    Move,
     Record,
     Register,
     decode_entry,
+    decode_record,
     encode_answer,
     is_move,
     level_of_entry,
@@ -94,6 +98,7 @@ class Applying:
         "applied",
         "applied_bytes",
         "asks_level",
+        "awaits_budget",
         "changes",
         "conflicts",
         "firing",
@@ -139,6 +144,8 @@ class Applying:
         count if this leader proposed it only to make the replicas hash their state."""
         self.firing = False
         """Whether this leader has proposed a record that fires expired timers, and has not applied it yet."""
+        self.awaits_budget = False
+        """Whether the next entry belongs to a background job, and waits for the budget of another round."""
         self.has_moved = False
         """Whether a step of a slot move was applied since the engine last reset this flag."""
         self._group: Final[GroupId] = stored.identity.group
@@ -263,15 +270,19 @@ class Applying:
             self.taken_cost += ENTRY_COST + len(entry.data)
         self._to_apply.extend(committed)
 
-    def apply(self, now_ms: int, led_term: Term, outbox: Outbox, budget: int) -> Membership | None:
+    def apply(
+        self, now_ms: int, led_term: Term, outbox: Outbox, budget: int, work: WorkBudget
+    ) -> Membership | None:
         """Applies queued entries until about ``budget`` bytes of work are done. Stops early if an entry needs
-        the state to be flushed: a request to hash the state, or a step of a slot move.
+        the state to be flushed: a request to hash the state, or a step of a slot move. Also stops before an
+        entry that fires timers or moves slots, if ``work``, the round's budget for such entries, is spent.
 
         ``led_term`` is the term in which this replica leads, or 0. Returns the new membership if an entry
         changes it.
         """
         entries = self._to_apply
         membership: Membership | None = None
+        self.awaits_budget = False
         while entries and budget > 0 and not self._hash_due and not self.is_unsure:
             entry = entries[0]
             if not self._levels.is_final and self._needs_higher_level(entry):
@@ -283,12 +294,23 @@ class Applying:
                     # This step replaces the slots' rows in the store, and must find all rows there.
                     self._wants_flush = True
                     break
+                if not self._is_ready_to_move(entry.data, work):
+                    self.awaits_budget = True
+                    break
+                work.count_row(len(entry.data))
                 self.has_moved = True
+            elif work.is_spent and entry.kind == EntryKind.NORMAL and _fires_timers(entry.data):
+                self.awaits_budget = True
+                break
             del entries[0]
             if entry.kind == EntryKind.NORMAL:
                 timer_rows = self.applier.timer_rows
                 self._apply_entry(entry, now_ms, outbox)
-                budget -= TIMER_ROW_COST * (self.applier.timer_rows - timer_rows)
+                timer_rows = self.applier.timer_rows - timer_rows
+                if timer_rows:
+                    budget -= TIMER_ROW_COST * timer_rows
+                    work.add(self.applier.fired_work)
+                    work.rows += timer_rows
                 outbox.answer_early()
             elif entry.kind == EntryKind.NO_OP:
                 self.waiters.no_ops += entry.term == led_term
@@ -302,6 +324,19 @@ class Applying:
         if self.opened is not None and self.opened.arrived:
             self._start_leases(now_ms, led_term)
         return membership
+
+    def _is_ready_to_move(self, data: bytes, work: WorkBudget) -> bool:
+        """Whether the entry with a step of a slot move can be applied in this round. If the step needs rows
+        from all its slots, this reads a slice of them."""
+        if work.is_spent:
+            return False
+        if not wants_flush(data):
+            return True
+        try:
+            record = decode_record(decode_entry(data)[1][0])
+        except BadRecord:
+            return True  # The error is reported when the entry is applied.
+        return not isinstance(record, Move) or self.applier.moves.read_ahead(record, work)
 
     def _needs_higher_level(self, entry: Entry) -> bool:
         """Whether a log entry uses a feature above the cluster's feature level as this node knows it. That
@@ -523,6 +558,13 @@ class Applying:
         """Whether the group's state is being hashed for a caller that waits, such as
         ``quorate status --hashes``. Background comparisons of the replicas do not count."""
         return any(not job.is_paced for job in self._hash_jobs)
+
+
+def _fires_timers(data: bytes) -> bool:
+    try:
+        return any(part and part[0] == Kind.FIRE for part in decode_entry(data)[1])
+    except BadRecord:
+        return False  # The error is reported when the entry is applied.
 
 
 class StateSink:

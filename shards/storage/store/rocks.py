@@ -653,7 +653,7 @@ def _mark(directory: StoreDirectory, reason: str) -> StoreDamaged:
 
 
 def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, is_new: bool) -> Rdict:
-    cache = Cache(settings.cache_bytes)
+    cache = _block_cache(settings.cache_bytes)
     with view_of_options(directory, _OPTIONS) as view:
         options, _ = Options.load_latest(str(view))
     _set_family(options, cache, 64 << 10, settings, reserve)  # The default column family has no rows.
@@ -676,6 +676,17 @@ def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, i
     for name, family in families.items():
         _set_family(family, cache, buffers[name], settings, reserve)
     return Rdict(str(directory.database), options, column_families=families)
+
+
+def _block_cache(size: int) -> Cache:
+    """Returns a cache with a single shard.
+
+    RocksDB splits a new cache into shards of as little as 512 KiB. A block with a larger value fits into
+    none, so each seek near that value would read it again. A cache that begins small keeps its one shard.
+    """
+    cache = Cache(1)
+    cache.set_capacity(size)
+    return cache
 
 
 def _fitted(size: int, settings: StoreSettings, reserve: int) -> int:

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import (
@@ -65,7 +66,7 @@ def test_a_leader_tells_a_closing_session_that_it_is_gone_and_keeps_what_it_hold
     assert led.keepalive(number) == [[[1, number, 1]], []]
     data = encode_entry(0, [encode_close(Close(SESSION_ID, number))])
     led.driver.applying.take([Entry(Term(3), Index(2), EntryKind.NORMAL, data)])
-    led.driver.apply(700, led.outbox, 1 << 20)
+    led.driver.apply(700, led.outbox, 1 << 20, WorkBudget())
     led.driver.reads.confirm(LeaseCheck(NODE, 5, 77, SESSION_ID, number), 800)
     assert led.keepalive(number) == [[], [[1, number]]]
     assert led.driver.leases.expired(1699) == []

@@ -9,6 +9,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.requests import level_of_record
@@ -79,7 +80,7 @@ class Follower:
 
     def apply(self) -> int:
         """Applies what it may, and returns the last index."""
-        self.applying.apply(0, Term(0), Outbox(NODE, 64), 1 << 20)
+        self.applying.apply(0, Term(0), Outbox(NODE, 64), 1 << 20, WorkBudget())
         return self.applying.applied
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.records import (
@@ -60,7 +61,7 @@ class Led:
         self.driver.applying.waiters.add(Index(index), proposed)
         entry = Entry(Term(term), Index(index), EntryKind.NORMAL, encode_entry(0, [data]))
         self.driver.applying.take([entry])
-        self.driver.apply(0, self.outbox, 1 << 20)
+        self.driver.apply(0, self.outbox, 1 << 20, WorkBudget())
         [frame] = self.outbox.take().clients[5]
         [(request, answer)] = decode_answers(frame[HEADER_BYTES:])
         assert request == index
@@ -137,7 +138,7 @@ def test_many_answers_leave_between_entries_each_once() -> None:
         data = encode_entry(0, [encode_register(REGISTER)] * 2)
         entries.append(Entry(Term(3), Index(index), EntryKind.NORMAL, data))
     led.driver.applying.take(entries)
-    led.driver.apply(0, led.outbox, 1 << 20)
+    led.driver.apply(0, led.outbox, 1 << 20, WorkBudget())
     sent = [_requests(effects) for effects in early]
     assert sent == [[2, 4, 3, 5], [6, 8, 7, 9]]
     assert _requests(led.outbox.take()) == [10, 11]

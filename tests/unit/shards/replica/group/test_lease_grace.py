@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.replicated.lease_grace import FINDING_MS, GRACE_MS_MAX, GRACES_MAX
@@ -254,5 +255,5 @@ def test_a_follower_that_catches_up_ends_many_leases_in_several_rounds() -> None
     engines.sleep(TTL_MS + 400)
     assert engines.leases() == 0
     applying.is_unsure = False
-    applying.apply(engines.clock.now_ms, Term(0), late.outbox, late.settings.apply_bytes)
+    applying.apply(engines.clock.now_ms, Term(0), late.outbox, late.settings.apply_bytes, WorkBudget())
     assert applying.may_apply

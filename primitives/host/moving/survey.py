@@ -1,0 +1,41 @@
+"""Reads what a group must know of slots that arrive or leave: their names, and their first timers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.primitives.host.budget import WorkBudget
+from quorate.primitives.host.catalog import NAMES
+from quorate.primitives.host.layout import PREFIX, HostTable, host_prefix, table_prefix
+from quorate.primitives.host.ranges import RangeReader, under
+from quorate.primitives.host.tables import Rows
+from quorate.primitives.wire.ids import CATALOG_ID
+
+
+class SlotSurvey:
+    """The names and first timers in some slots. The slots' stored rows must not change while it is read."""
+
+    __slots__ = ("_reader", "_rows", "first_timers", "names")
+
+    def __init__(self, rows: Rows, slots: Iterable[int], *, with_timers: bool) -> None:
+        self._rows: Final = rows
+        self.names: Final[dict[int, list[tuple[bytes, bytes]]]] = {slot: [] for slot in slots}
+        """By slot: each name, with its row in the catalog."""
+        self.first_timers: Final[dict[int, bytes]] = {}
+        """By slot that has timers: the handle of the earliest."""
+        prefixes = [table_prefix(slot, CATALOG_ID, 0, NAMES) for slot in self.names]
+        if with_timers:
+            prefixes += [host_prefix(slot, HostTable.TIMER) for slot in self.names]
+        self._reader: Final = RangeReader(under(prefixes))
+
+    def advance(self, budget: WorkBudget) -> bool:
+        """Reads on until ``budget`` is spent. Returns whether everything is read."""
+        for key, row in self._reader.read(self._rows, budget):
+            slot = key[0] << 8 | key[1]
+            if key.startswith(host_prefix(slot, HostTable.TIMER)):
+                self.first_timers[slot] = key[PREFIX.size :]
+                self._reader.skip_range()
+            else:
+                self.names[slot].append((key[PREFIX.size :], row))
+        return not self._reader.left
