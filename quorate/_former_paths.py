@@ -78,6 +78,7 @@ PACKAGES: Final = {
     "bench.fleet": "bench.load.fleet",
     "bench.growth": "bench.load.growth",
     "bench.holding": "bench.verify.holding",
+    "bench.jobs": "bench.load.jobs",
     "bench.large": "bench.load.large",
     "bench.micro": "bench.load.micro",
     "bench.names": "bench.load.names",

@@ -25,6 +25,11 @@ class _Log:
     def __init__(self) -> None:
         self._users: Final = structlog.get_logger()
 
+    def debug(self, event: str, **fields: Any) -> None:
+        """Logs a detail for developers."""
+        if structlog.is_configured():
+            _log(self._users.debug, event, fields)
+
     def info(self, event: str, **fields: Any) -> None:
         """Logs a normal event."""
         if structlog.is_configured():

@@ -81,7 +81,7 @@ class Engines:
         engine = Engine(
             node=node,
             boot_id=bytes([self._boots]) * 16,
-            store=SimStore(self.disks[node]),
+            store=self.store_of(node),
             clock=self.clock,
             random=Random(self._boots),
             settings=self.settings_of(node),
@@ -92,6 +92,10 @@ class Engines:
             engine.peer_up(other, there.boot_id)
             there.peer_up(node, engine.boot_id)
         self.up[node] = engine
+
+    def store_of(self, node: NodeId) -> SimStore:
+        """The store of a node that starts."""
+        return SimStore(self.disks[node])
 
     def settings_of(self, node: NodeId) -> EngineSettings:
         """The settings of a node that starts."""

@@ -27,6 +27,8 @@ class Cluster:
         """The nodes that were started and not stopped."""
         self.names: Final = tuple(f"n{number}" for number in range(1, count + 1))
         members = (f"{name}=127.0.0.1:{self._port(name) + PEER_PORTS}" for name in self.names)
+        self.log_level = "error"
+        """The log level of the nodes that start from now on."""
         self._bootstrap: Final = ["--cluster", ",".join(members), "--groups", str(groups)]
 
     def _port(self, name: str) -> int:
@@ -56,6 +58,7 @@ class Cluster:
                 self.data / f"{name}.log",
                 code=code,
                 folder=folder,
+                log_level=self.log_level,
             )
 
     def wait_until_ready(self, *names: str, seconds: float = START_SECONDS) -> None:

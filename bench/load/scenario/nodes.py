@@ -133,10 +133,12 @@ def nodes(
     leaders: Leaders = "spread",
     memory_bytes: int | None = None,
     flags: Sequence[str] = (),
+    log_level: str = "error",
 ) -> Iterator[Nodes]:
     """Running nodes, with their data in a new directory. ``port``: of the first node; None for a free one."""
     with a_directory(parent) as data:
         found = Nodes(data, port or free_node_port(count), groups, count, ["--leaders", leaders, *flags])
+        found.log_level = log_level
         try:
             if memory_bytes is not None:
                 found.limit_memory(memory_bytes)

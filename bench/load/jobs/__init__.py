@@ -1,0 +1,1 @@
+"""Measures the longest round of each background job, with the largest values."""

@@ -1,0 +1,191 @@
+"""The longest round of each background job, with the largest values: ``python -m quorate.bench.jobs``.
+
+It fills three nodes, and runs one job after the other. For each job it prints the most CPU time that a node's
+main thread took for one round, with all its other work since the round before. It also prints the elections.
+One node leads all groups, so that their jobs meet in its rounds, and no leadership moves without an election.
+Exits with code 1 after a round of over 100 ms, or an election.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import sys
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from random import Random
+from typing import Final
+
+import trio
+
+from quorate.bench.harness.arguments import count, directory, option, show
+from quorate.bench.harness.launcher import COMMAND, environment, product
+from quorate.bench.harness.program import Program
+from quorate.bench.load.scenario.nodes import AWAY, STAYED, Nodes, catch_up, compare_hashes, nodes
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.router.client.client import Client, connect
+from quorate.shards.node.long_rounds import EVENT, LOGGED_MS
+
+GOAL_MS: Final = 100
+NAMESPACE: Final = "bench"
+CLEARED_SHARE: Final = 4
+"""One in this many values is in the map that expires and is cleared. The other map is deleted."""
+MISSED_BYTES: Final = 48 << 20
+"""A node that misses this much of a group's log needs a snapshot."""
+QUIET_SECONDS: Final = 3.0
+POLL_SECONDS: Final = 0.1
+_ROUND: Final = re.compile(re.escape(EVENT) + r".*cpu_ms\W+(\d+)|cpu_ms\W+(\d+).*" + re.escape(EVENT))
+
+
+class Jobs:
+    """Starts each job, and waits for its end."""
+
+    def __init__(self, cluster: Nodes, client: Client, options: argparse.Namespace) -> None:
+        self._cluster: Final = cluster
+        self._client: Final = client
+        self._groups: Final[int] = options.groups
+        self._value_bytes: Final[int] = options.value_bytes
+        values = options.megabytes * 1_000_000 // self._value_bytes
+        self._cleared: Final = range(values // CLEARED_SHARE)
+        self._deleted: Final = range(values - len(self._cleared))
+        self._random: Final = Random(1)
+
+    def all(self) -> dict[str, Callable[[], Awaitable[object]]]:
+        """The jobs by name, in the order in which they must run."""
+        return {
+            "writes, trimming": self._fill,
+            "hashes": self._hash,
+            "backup": lambda: self._command("snapshot", "save", str(self._cluster.data / "backup")),
+            "snapshots": self._snapshot,
+            "moves": lambda: self._command("group", "add", str(self._groups)),
+            "quota": self._count,
+            "expiry": self._expire,
+            "clear": self._client.map("cleared").clear,
+            "deletion": self._client.map("deleted").delete,
+        }
+
+    async def _put(self, name: str, keys: Iterable[int]) -> None:
+        for key in keys:
+            await self._client.map(name).put(key, self._random.randbytes(self._value_bytes))
+
+    async def _command(self, *words: str) -> None:
+        command = [*COMMAND, *words, "--url", self._cluster.url(*STAYED)]
+        done = await trio.run_process(
+            command, capture_stdout=True, capture_stderr=True, check=False, env=environment()
+        )
+        if done.returncode:
+            raise RuntimeError(f"quorate {' '.join(words)} failed: {done.stderr.decode().strip()}")
+
+    async def _fill(self) -> None:
+        await self._put("cleared", self._cleared)
+        await self._put("deleted", self._deleted)
+
+    async def _hash(self) -> None:
+        if missing := await compare_hashes(self._cluster.url()):
+            raise RuntimeError(f"{missing} replicas did not send their hashes")
+
+    async def _snapshot(self) -> None:
+        await trio.to_thread.run_sync(self._cluster.end, AWAY)
+        missed = range(self._groups * MISSED_BYTES // self._value_bytes)
+        await self._put("deleted", [key % len(self._deleted) for key in missed])
+        await trio.sleep(QUIET_SECONDS)  # The leader flushes, and cuts its logs.
+        await trio.to_thread.run_sync(self._cluster.serve, AWAY)
+        if not await catch_up(self._cluster):
+            raise RuntimeError(f"{AWAY} caught up without a snapshot")
+
+    async def _count(self) -> None:
+        await self._command("quota", "set", NAMESPACE, "--bytes", "1")
+        logs = Logs(self._cluster)
+        while "quota reached" not in logs.take():  # noqa: ASYNC110  # another process
+            await trio.sleep(POLL_SECONDS)
+
+    async def _expire(self) -> None:
+        entries, expiring = self._client.map("cleared"), self._cleared[::2]
+        end = trio.current_time() + QUIET_SECONDS
+        for key in expiring:
+            await entries.set_ttl(key, max(POLL_SECONDS, end - trio.current_time()))
+        while await entries.size() > len(self._cleared) - len(expiring):  # noqa: ASYNC110  # the same
+            await trio.sleep(POLL_SECONDS)
+
+
+class Logs:
+    """Reads what the nodes have logged."""
+
+    def __init__(self, cluster: Nodes) -> None:
+        self._read: Final = {cluster.data / f"{name}.log": 0 for name in cluster.names}
+
+    def take(self) -> str:
+        """Returns the whole lines since the last call."""
+        lines = b""
+        for path, start in self._read.items():
+            data = path.read_bytes()
+            self._read[path] = data.rfind(b"\n") + 1
+            lines += data[start : self._read[path]]
+        return lines.decode(errors="replace")
+
+
+async def _progress(client: Client) -> dict[int, tuple[int, int]]:
+    """The term and the applied index of each group."""
+    return {one["group"]: (one["term"], one["applied"]) for one in (await client.status())["groups"]}
+
+
+async def _settle(client: Client) -> dict[int, tuple[int, int]]:
+    """Waits until the groups have stopped applying entries, and returns their progress."""
+    before, now = None, await _progress(client)
+    while now != before:
+        await trio.sleep(QUIET_SECONDS)
+        before, now = now, await _progress(client)
+    return now
+
+
+async def _keep_rounds_going(client: Client) -> None:
+    """Without requests, a node would do much work between two rounds that delays no client."""
+    while True:
+        await client.counter("probe").get()
+        await trio.sleep(POLL_SECONDS)
+
+
+async def measure(cluster: Nodes, options: argparse.Namespace) -> bool:
+    """Runs all jobs, and prints a line for each. Returns whether they met the goal. Raises RuntimeError."""
+    is_met, logs = True, Logs(cluster)
+    async with connect(cluster.url(STAYED[0]), namespace=NAMESPACE) as client, trio.open_nursery() as nursery:
+        await client.counter("probe").increment()
+        nursery.start_soon(_keep_rounds_going, client)
+        after = await _settle(client)
+        logs.take()
+        show(f"{'job':<18}{'seconds':>8}{'longest round':>16}{'elections':>11}")
+        for name, job in Jobs(cluster, client, options).all().items():
+            before, began = after, time.monotonic()
+            await job()
+            after = await _settle(client)
+            longest_ms = max([int(one or other) for one, other in _ROUND.findall(logs.take())], default=0)
+            elections = sum([after[group][0] - term for group, (term, _) in before.items()])
+            longest = f"{longest_ms} ms" if longest_ms else f"< {LOGGED_MS} ms"
+            show(f"{name:<18}{time.monotonic() - began:>8.0f}{longest:>16}{elections:>11}")
+            is_met = is_met and longest_ms <= GOAL_MS and not elections
+        nursery.cancel_scope.cancel()
+    return is_met
+
+
+def main() -> None:
+    """Runs the command line."""
+    program = Program("jobs", __doc__)
+    option(
+        program, "--megabytes", "size of all values; the disk needs 8 times that", type=count, default=2000
+    )
+    option(program, "--value-bytes", "size of each value", type=count, default=VALUE_BYTES_MAX - 16)
+    option(program, "--groups", "data groups, which the moves double", type=count, default=3)
+    option(program, "--data", "directory for the nodes' temporary data", type=directory, metavar="DIR")
+    with program.running() as options:
+        if options.megabytes * 1_000_000 < options.value_bytes:
+            program.error(f"--megabytes {options.megabytes} is less than one value")
+        show(f"Quorate {product()}: {options.megabytes:,} MB in values of {options.value_bytes:,} bytes")
+        with nodes(
+            None, options.groups, parent=options.data, leaders="together", log_level="debug"
+        ) as cluster:
+            is_met = cluster.run(measure, cluster, options)
+    sys.exit(0 if is_met else 1)
+
+
+if __name__ == "__main__":
+    main()

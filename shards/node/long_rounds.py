@@ -1,0 +1,32 @@
+"""Logs the rounds that take much CPU time, at the level ``debug``, for ``quorate.bench.jobs``."""
+
+from __future__ import annotations
+
+from time import perf_counter, thread_time
+from typing import Final
+
+from quorate.shards.logs import log
+
+EVENT: Final = "long round"
+LOGGED_MS: Final = 10
+_READ_EVERY_S: Final = 0.002
+"""The CPU's clock is too slow to read in every round. So a logged time may be too high by this much."""
+
+
+class LongRounds:
+    """Measures the CPU time of a thread from the end of one round to the end of the next."""
+
+    __slots__ = ("_cpu_s", "_read_s")
+
+    def __init__(self) -> None:
+        self._cpu_s = thread_time()
+        self._read_s = perf_counter()
+
+    def ended(self) -> None:
+        """Notes that a round has ended."""
+        now_s = perf_counter()
+        if now_s - self._read_s >= _READ_EVERY_S:
+            before_s, self._cpu_s, self._read_s = self._cpu_s, thread_time(), now_s
+            cpu_ms = round(1000 * (self._cpu_s - before_s))
+            if cpu_ms >= LOGGED_MS:
+                log.debug(EVENT, cpu_ms=cpu_ms)
