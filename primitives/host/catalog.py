@@ -7,6 +7,7 @@ their own groups when they are first used.
 A pinned primitive is deleted with its name, in one command. A partitioned one is marked as ``deleting`` until
 the group of each partition has logged the deletion (see ``shards/engine/jobs/deletions.py``). Then the name
 is free, and the deferred replies are sent. A command that creates the name meanwhile waits for that, too.
+Lookups without a leader rely on this order (see ``shards/engine/proven_lookups.py``).
 
 A pinned primitive in which something is held is also marked as ``deleting`` while the deletion waits for the
 holders (see ``draining.py``). They may have to look the name up to release their holds. So a CREATE that

@@ -405,6 +405,8 @@ class GroupSession(Pace):
         """Like :meth:`slot_refused`, if the group serves the slot, but needs another group for ``call``. The
         answer shows that the route works, so the group's other calls keep it."""
         self.slot_refused(now_ms, call)
+        if call.kind == CallKind.COMMAND and self.commands_of(call.slot) is self.own:
+            self.own.cannot_finish(call)
         if self.waiting_since_ms is not None:
             self.waiting_since_ms = now_ms
 

@@ -24,6 +24,7 @@ still waits, under the old number, until the group answers:
 - ``SESSION_LOST`` from the log, for a command that was sent only once: that copy had no effect, and there is
   no other. The command gets a new sequence under the next registration, and its caller notices nothing.
 - Any other ``SESSION_LOST``: an earlier copy may have taken effect. The caller gets ``SessionLost``.
+- A refusal because the group of the primitive's name is down ends the command in one of the last two ways.
 
 The registration's end releases all grants but one kind: an element that was taken from a queue. And after an
 outage, the group may keep the registration for a while, and serve a ``take`` that has already failed. So a
@@ -424,6 +425,12 @@ class Registration(SlotCommands):
         self._ended()
         # Only an answer from the log has a revision. It proves that this copy of the command had no effect.
         self._refused(pipeline, call, call.sends == 1 and answer.revision > 0)
+
+    def cannot_finish(self, call: Call) -> None:
+        """Handles a command that waits for another group; ``call.sends`` counts its copies that were not
+        refused. A lapsed registration gives it up, since all new commands wait for the next registration."""
+        if self.state is _LAPSED and not call.deferred:
+            self._refused(self.pipelines[call.slot], call, call.sends == 0)
 
     def _refused(self, pipeline: Pipeline, call: Call, is_unapplied: bool) -> None:
         """Handles a command whose registration has ended. If it is known to have had no effect

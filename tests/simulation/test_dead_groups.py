@@ -21,17 +21,17 @@ KEYS = [f"k{at}" for at in range(60)]
 
 
 class Outage(Story):
-    """``dead`` are the groups that have no quorum without the nodes in ``DOWN``."""
+    """``dead`` are the groups that have no quorum without the nodes in ``down``."""
 
-    def __init__(self, story):
+    def __init__(self, story, down=DOWN):
         super().__init__(partial(self._prepare, story), groups=5, nodes=5)
-        self._numbers = count()
+        self._numbers, self._down = count(), down
 
     async def _prepare(self, story, world):
         self.owner = await self.client()
         self.map = await self.owner.shard_map()
         groups = [group for group in self.map.groups if group]
-        self.dead = [group for group in groups if set(DOWN) <= self.nodes_of(group)]
+        self.dead = [group for group in groups if len(self.nodes_of(group) - set(self._down)) < 2]
         self.healthy = [group for group in groups if group not in self.dead]
         assert self.dead and self.healthy
         with trio.fail_after(150):
@@ -70,12 +70,12 @@ class Outage(Story):
 
     async def begin(self):
         await trio.sleep(2)  # Followers learn what is committed.
-        for node in DOWN:
+        for node in self._down:
             self.cluster.crash(node)
         await trio.sleep(4)
 
     async def end(self):
-        for node in DOWN:
+        for node in self._down:
             self.cluster.restart(node)
 
     def start(self, function, *arguments):
@@ -280,6 +280,58 @@ def test_calls_for_unopened_partitions_wait_alone_and_name_the_group():
         assert not world.owner.driver.why_waiting()
 
     Outage(story).run()
+
+
+def test_a_write_to_an_unopened_partition_does_not_hold_up_the_next_lease():
+    async def story(world):
+        sparse = world.owner.map(world.name_in(world.dead[0]))
+        await sparse.put("first", 0)
+        data, opened = await world.filled(world.healthy[0]), world.place_of(sparse, "first")
+        group = world.healthy[:1]
+        key = next(key for key in world.keys_in(sparse, group) if world.place_of(sparse, key) != opened)
+        await world.begin()
+        await data.put(world.keys_in(data, group)[0], 1)
+        written = world.start(sparse.put, key, 1)
+        await trio.sleep(2)
+        driver = world.owner.driver
+        driver.core.lose_leases(driver.begin())
+        with trio.fail_after(3):
+            await data.put(world.keys_in(data, group)[0], 2)
+        await world.end()
+        await written.outcome()
+        assert await sparse.get(key) == 1
+
+    Outage(story).run()
+
+
+@pytest.mark.parametrize("down", [DOWN, (NodeId(3), *DOWN)], ids=["data groups", "also group 0"])
+def test_clients_connect_lock_and_close_while_other_groups_are_down(down):
+    async def story(world):
+        name = world.name_in(world.healthy[0])
+        dead = next(group for group in world.dead if world.nodes_of(group) - set(down))
+        data = await world.filled(dead)
+        await world.begin()
+        held, may_close = trio.Event(), trio.Event()
+
+        async def hold(client, openers):
+            with trio.move_on_after(1):
+                await client.counter(world.name_in(dead)).add(1)
+            await client.lock(name).acquire()
+            held.set()
+            await may_close.wait()
+
+        world.tasks.start_soon(world._new_client().run, hold)
+        await held.wait()
+        other = await world.client(2)
+        waiting = world.start(other.lock(name).acquire)
+        await trio.sleep(12)  # Longer than a lease without keepalives.
+        assert not waiting.is_done.is_set()
+        may_close.set()
+        with trio.fail_after(3):
+            await waiting.outcome()
+            assert await other.map(data.name).get(world.keys_in(data, world.healthy)[0]) == 0
+
+    Outage(story, down).run()
 
 
 def test_a_call_to_a_dead_group_waits_and_its_timeout_names_the_group():

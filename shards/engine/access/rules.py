@@ -72,6 +72,7 @@ _MALFORMED: Final[Decision] = _ALLOW
 """A malformed request is passed on, because the group's leader refuses it and says what is wrong."""
 _WITHOUT_ID: Final[Decision] = AllowWithoutId()
 _NO_ID: Final = CATALOG_ID.to_bytes()
+_NO_LEADER: Final = encode_answer(Code.UNAVAILABLE, 0, b"this node cannot reach a leader of the group")
 _WATCH: Final = -1
 """Stands for a watch where an operation's number is expected."""
 
@@ -276,6 +277,8 @@ class Rules:
         if answer is None:
             return LookUpNames(encode_query(request))
         code, revision, result = decode_answer(answer)
+        if code == Code.UNAVAILABLE or (code == Code.NOT_LEADER and not result):
+            return Reply(_NO_LEADER)
         if code != Code.OK:
             return Reply(answer)
         if request.op == CatalogOp.LIST:
@@ -285,7 +288,7 @@ class Rules:
             return Reply(answer)
         refusal = refusal_of(guard, subject, Right.READ, operation)
         # Without a leader, the group proves names with revision 0, and refuses those that are missing.
-        return Reply(encode_answer(Code.CONDITION if revision else Code.UNAVAILABLE, revision, b""), refusal)
+        return Reply(encode_answer(Code.CONDITION, revision, b"") if revision else _NO_LEADER, refusal)
 
     def _visible_page(self, request: Query, revision: int, page: bytes) -> Decision:
         """Removes the names that the user may not read from a page of a listing. If no name is left and more

@@ -14,6 +14,7 @@ from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.ids import NodeId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import Command, Open, encode_answer, encode_command
 from quorate.router.slots import holds, slot_of_partition
+from quorate.router.wire.frames import HEADER_BYTES, decode_answers
 from quorate.shards.engine.jobs.lookups import PartitionLookups
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.group.intake import Intake
@@ -41,10 +42,10 @@ class Stage:
             context, lambda part, number, group, record: self.asked.append(Origin(NODE, part, number))
         )
 
-    def use(self, revision: int, type: int, partition: int = 0) -> PrimitiveId:
+    def use(self, revision: int, type: int, partition: int = 0, session: bytes = b"s") -> PrimitiveId:
         """Sends a command for a primitive whose partition is not open here, which starts a lookup."""
         primitive = PrimitiveId(SLOT, Revision(revision))
-        command = Command(b"s" * 16, 1, SLOT, 1, 1, 0, primitive, partition, type, 1, (), [], b"")
+        command = Command(session * 16, 1, SLOT, 1, 1, 0, primitive, partition, type, 1, (), [], b"")
         self.driver.intake.submit(Origin(NODE, 3, revision), encode_command(command), self.outbox)
         self.questions.take(self.driver)
         return primitive
@@ -86,6 +87,29 @@ def test_a_lookup_without_an_answer_is_repeated() -> None:
     found = encode_found(Found(Revision(70), LockMachine.TYPE, 0, b""))
     stage.questions.answered(stage.asked.pop(), encode_answer(Code.OK, 91, found))
     assert stage.opening() == [(primitive, LockMachine.TYPE)]
+
+
+def test_a_partition_that_cannot_be_opened_holds_back_only_its_own_sessions() -> None:
+    stage = Stage()
+    stage.use(70, LockMachine.TYPE)
+    stage.use(80, LockMachine.TYPE)
+    other = stage.use(90, LockMachine.TYPE, session=b"o")
+    [_, of_other] = stage.asked
+    found = encode_found(Found(Revision(90), LockMachine.TYPE, 0, b""))
+    stage.questions.answered(of_other, encode_answer(Code.OK, 91, found))
+    assert stage.opening() == [(other, LockMachine.TYPE)]
+
+
+def test_requests_that_the_catalog_does_not_answer_for_are_refused_with_its_group() -> None:
+    stage = Stage()
+    stage.use(70, LockMachine.TYPE)
+    while stage.asked:
+        stage.questions.answered(stage.asked.pop(), encode_answer(Code.UNAVAILABLE, 0))
+        stage.questions.tick()
+    assert not stage.driver.intake.openings.parked and not stage.driver.intake.proposals
+    [frame] = stage.outbox.take().clients[3]
+    [(_, answer)] = decode_answers(frame[HEADER_BYTES:])
+    assert answer[0] == Code.WRONG_SLOT and b"group 9," in answer
 
 
 def test_only_partitions_that_a_primitive_has_are_opened() -> None:
