@@ -11,12 +11,11 @@ import sys
 import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import cache, cached_property, partial, partialmethod
 from itertools import chain, islice
 from operator import is_
 from pathlib import Path
-from threading import RLock
 from types import (
     CodeType,
     FunctionType,
@@ -26,7 +25,7 @@ from types import (
     ModuleType,
     SimpleNamespace,
 )
-from typing import Any, Final, TypeVar
+from typing import Any, ClassVar, Final, TypeVar
 
 from quorate.primitives.types.machine.machine_versions import is_declared
 
@@ -47,10 +46,15 @@ _PARTS: Final[dict[type, tuple[str, ...]]] = {
     _CACHED: ("__wrapped__",),
 }
 """The attributes through which Python's wrappers lead to the user's objects."""
-_TURN: Final = RLock()
-"""Nodes in threads of one process share the constants, so their calls take turns."""
 _unrestored: Final[list[_Contents]] = []
 """The watchdog can interrupt a restoration. The next call then completes it."""
+
+
+class Turns:
+    """Nodes in threads of one process share the constants, so their calls take turns."""
+
+    lock: ClassVar[AbstractContextManager[object]] = nullcontext()
+    """A node's runtime sets a reentrant lock, since the core knows no threads."""
 
 
 def restoring(kind: type, call: Callable[[], _Result]) -> _Result:
@@ -60,7 +64,7 @@ def restoring(kind: type, call: Callable[[], _Result]) -> _Result:
     constants = vars(kind).get("_quorate_constants") or _Constants(kind)
     if not constants.containers and not constants.caches:
         return call()
-    with _TURN:
+    with Turns.lock:
         _restore()
         _unrestored.append(_Contents(constants))
         try:
@@ -79,7 +83,7 @@ def find_constants(kind: type) -> None:
     """Finds a class's constants before its first call. Warns if they slow down its calls."""
     if not is_declared(kind):
         return
-    with _TURN:
+    with Turns.lock:
         _restore()
         sizes = _Constants(kind).sizes
     if sizes.total() > ELEMENTS_MANY:

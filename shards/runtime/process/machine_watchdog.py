@@ -24,6 +24,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.replicated.interruption import RUNNING, WATCHDOG, Call, Interrupted
+from quorate.primitives.types.machine.machine_constants import Turns
 from quorate.shards.logs import log
 
 CALL_S: Final = 2.0
@@ -48,12 +49,14 @@ _LOOKS: Final = 5
 """The thread sees a call this often before it logs it. A pause of the process counts only once."""
 _STDERR: Final = 2
 _CALLING: Final = compile("function()", "", "eval")
+_TURN: Final = threading.RLock()
 
 
 @contextmanager
 def watching_machines(stopped: Iterable[str], *, handles_signals: bool) -> Iterator[None]:
     """Watches the calls of this task, and of those that it starts. ``stopped``: the values of
     ``--stop-machine``. ``handles_signals``: no signal raises an exception in this process."""
+    Turns.lock = _TURN
     watchdog, ended = _Watchdog(stopped, handles_signals), threading.Event()
     thread = threading.Thread(target=watchdog.log_stuck, args=(ended,), name="quorate watchdog", daemon=True)
     thread.start()

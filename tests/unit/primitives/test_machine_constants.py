@@ -14,6 +14,7 @@ import quorate
 import quorate.testing
 from quorate.primitives.types.machine import machine_constants, machine_loading
 from quorate.primitives.types.machine.machine_constants import ELEMENTS_MANY, restoring
+from quorate.shards.runtime.process.machine_watchdog import watching_machines
 
 RULES = """
 EMPTY = []
@@ -192,9 +193,11 @@ def test_a_node_in_another_thread_sees_no_change(shop):
     def call():
         module.EMPTY.append("x")
         other.start()
-        other.join(0.1)  # It must still be waiting then.
+        other.join(0.1)
+        assert other.is_alive()
 
-    restoring(module.Shop, call)
+    with watching_machines((), handles_signals=False):
+        restoring(module.Shop, call)
     other.join()
     assert seen == [[]]
 
