@@ -243,8 +243,6 @@ async def within_limit(common: CommonOptions, *, changes: bool) -> AsyncIterator
             text = f"no answer within {common.limit_s:g} s"
             if client.failures:
                 text += f": {unreachable(client.failures)}"
-            elif reasons := client.driver.core.waits.reasons(client.driver.clock()):
-                text += f": {reasons}"
             if changes:
                 text += "; the change may or may not have taken effect"
             if not client.failures:
