@@ -31,7 +31,7 @@ from quorate.ops.nodes.config import Settings, listening, settings
 from quorate.ops.nodes.event_loop import run_process
 from quorate.ops.nodes.fitness import memory_limit, processors
 from quorate.ops.nodes.hosts import Address
-from quorate.ops.nodes.notify import ServiceManager
+from quorate.ops.nodes.notify import SERVES_OTHERS, ServiceManager
 from quorate.ops.nodes.options import CACHE_MIB_DEFAULT, Options
 from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, supervise
 from quorate.router.lines import write_line
@@ -300,7 +300,9 @@ class _Host:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow)
             nursery.start_soon(self._beside)
-            nursery.start_soon(self.manager.report, self._ready, self._waits_for, self._serving)
+            nursery.start_soon(
+                self.manager.report, self._ready, self._waits_for, self._serving, self._serves_others
+            )
             for number in self._numbers[1:]:
                 nursery.start_soon(self._run_further, number)
             await self._supervise(1)
@@ -403,6 +405,10 @@ class _Host:
 
     def _waits_for(self) -> str:
         return "; ".join(f"{what} ({name})" for name, what in self._waits.items() if what)
+
+    def _serves_others(self) -> bool:
+        waits = [what for what in self._waits.values() if what]
+        return bool(waits) and all(what.endswith(SERVES_OTHERS) for what in waits)
 
     def _serving(self) -> str:
         return f"serving clients at {address_text(self._first.advertise)} and the following ports"

@@ -6,6 +6,7 @@ sent.
 
 from __future__ import annotations
 
+import math
 import os
 import socket
 from collections.abc import Callable, Mapping
@@ -19,6 +20,10 @@ STATUS_S: Final = 5.0
 """Time between two checks of the node's state while it serves."""
 STARTING_S: Final = 1.0
 """The same while it starts."""
+OUTAGE_S: Final = 5.0
+"""A node whose groups lack a quorum for so long counts as started. Until then its peers may be connecting."""
+SERVES_OTHERS: Final = "; meanwhile it serves the other groups"
+"""Ends the text that says what such a node waits for."""
 _PINGS_PER_TIMEOUT: Final = 3
 """Pings in the time after which the service manager restarts a silent node."""
 _SEND_S: Final = 2.0
@@ -40,17 +45,25 @@ class ServiceManager:
         self._has_failed = False
 
     async def report(
-        self, ready: trio.Event, waits_for: Callable[[], str], serving: Callable[[], str]
+        self,
+        ready: trio.Event,
+        waits_for: Callable[[], str],
+        serving: Callable[[], str],
+        serves_others: Callable[[], bool] = bool,
     ) -> None:
         """Reports the node's state until cancelled: that it is ``ready``, what it ``waits_for``, and to the
-        watchdog that the event loop runs. A loop that hangs sends nothing, so the node is restarted."""
+        watchdog that the event loop runs. A loop that hangs sends nothing, so the node is restarted.
+        ``serves_others``: only groups without a quorum keep the node from being ready. That ends its start,
+        too, since they may be down for long."""
         if self._address is None:
             return
-        has_reported = False
+        has_reported, due_s = False, math.inf
         while True:
             needed = waits_for()
             status = f"waiting for {needed}" if needed else serving()
-            if ready.is_set() and not has_reported:
+            now_s = trio.current_time()
+            due_s = min(due_s, now_s + OUTAGE_S) if not has_reported and serves_others() else math.inf
+            if (ready.is_set() or now_s >= due_s) and not has_reported:
                 has_reported = True
                 await self.tell("READY=1", status=status)
             else:

@@ -16,7 +16,7 @@ from quorate.ops.backups.schedule import Schedule
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, leaf, notice
 from quorate.ops.cli.signals import STOPPING, end_of_input, stop_signal
 from quorate.ops.nodes.config import Settings
-from quorate.ops.nodes.notify import ServiceManager
+from quorate.ops.nodes.notify import SERVES_OTHERS, ServiceManager
 from quorate.ops.nodes.supervisor import BEAT_S
 from quorate.router.lines import write_line
 from quorate.shards.frontends.monitoring.health import machines_lack
@@ -86,6 +86,7 @@ async def run(
                     if waits_for_supervisor is not None:
                         nursery.start_soon(_beat, running, waits_for_supervisor)
                     ready, waits_for = running.ready, running.waits_for
+                    serves_others = running.serves_other_groups
                     serving = partial(_serving, settings, None)
                 else:
                     from quorate.shards.node.on_database import run_on_database  # Other nodes do not load it.
@@ -93,9 +94,9 @@ async def run(
                     run_it = partial(run_on_database, node_config(settings), settings.database, beside)
                     process = await nursery.start(run_it)
                     ready, waits_for = trio.Event(), partial(_database_needs, process)
-                    serving = partial(_serving, settings, process)
+                    serving, serves_others = partial(_serving, settings, process), bool
                     nursery.start_soon(_tell_roles, settings, process, ready)
-                report = partial(manager.report, ready, waits_for, serving)
+                report = partial(manager.report, ready, waits_for, serving, serves_others)
                 nursery.start_soon(keep_running, "telling the service manager", report)
     except (StartError, NodeFailed, BaseExceptionGroup) as error:
         found = leaf(error)
@@ -130,7 +131,9 @@ async def _beside(
 
 async def _beat(running: RunningNode, waits_for: Callable[[RunningNode], str]) -> None:
     while True:
-        write_line(sys.stdout, f"waits: {waits_for(running)}")
+        needed = waits_for(running)
+        more = SERVES_OTHERS if needed and running.serves_other_groups() else ""
+        write_line(sys.stdout, f"waits: {needed}{more}")
         if running.ready.is_set():
             await trio.sleep(BEAT_S)
         else:

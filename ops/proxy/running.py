@@ -25,6 +25,7 @@ import trio
 from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
 from quorate.ops.cli.signals import end_of_input, received
+from quorate.primitives.wire.ids import GroupId
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, attach
 from quorate.router.lines import write_line
@@ -123,6 +124,10 @@ class Proxy:
     def trouble(self) -> str:
         """There is none: programs have nowhere else to go, and their sessions outlast an outage."""
         return ""
+
+    def is_cut_off(self, group: GroupId) -> bool:
+        """Never, for the same reason."""
+        return False
 
 
 async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool) -> None:

@@ -32,6 +32,7 @@ import trio
 
 from quorate.primitives.errors import MachineMissing
 from quorate.router.links.link import ByteLink
+from quorate.shards.frontends.monitoring.health import serves_other_groups
 from quorate.shards.frontends.monitoring.measured import CertificateNews
 from quorate.shards.logs import log
 from quorate.shards.node.identity import Identity, check_restored_starts_alone, find_identity
@@ -80,6 +81,8 @@ class RunningNode(NamedTuple):
     """For a node on a database; see :meth:`Engine.proven`."""
     mark_unanswered: Callable[[], None] | None = None
     """See ``Engine.mark_unanswered``. Call it only after the node has stopped, while its store is open."""
+    serves_other_groups: Callable[[], bool] = bool
+    """Returns whether only groups without a quorum keep the node from being ready."""
 
 
 async def run_node(
@@ -217,6 +220,7 @@ async def _serve(
             name=config.name,
             proven=parts.proven,
             mark_unanswered=parts.engine.mark_unanswered,
+            serves_other_groups=partial(serves_other_groups, servers.measured),
         )
         task_status.started(running)
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database, ResourceUse
+from quorate.shards.engine.health.readiness import is_ready
 from quorate.shards.frontends.monitoring.health import condition, node_checks
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
 from quorate.shards.frontends.monitoring.report import report
@@ -93,11 +94,11 @@ def _dashboard_url(config: NodeConfig) -> str | None:
 
 def waits_for(node: MeasuredNode, peers: Peers) -> str:
     """Says what the node waits for, as in "nodes n2 and n3"; empty if it is ready."""
-    engine = node.engine
-    if engine.ready:
+    engine, found = node.engine, node_checks(node)
+    if engine.ready or is_ready(found):
         return "; ".join(
             f"the check `{check.name}` ({check.problem})"
-            for check in node_checks(node)
+            for check in found
             # The supervisor of the processes reports their directories itself.
             if check.problem and not check.is_serving and check.name != "processes"
         )

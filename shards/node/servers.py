@@ -79,6 +79,7 @@ def _measured(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
         grpc=None if grpc is None else grpc.counts,
         database=parts.resources.storage.database,
         siblings=config.siblings,
+        was_ready=parts.ready.is_set,
     )
 
 

@@ -6,7 +6,7 @@ verdict on the cluster all use that one list.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import NamedTuple
 
 from quorate.primitives.wire.ids import GroupId, NodeId
@@ -34,6 +34,12 @@ def is_unfit(answer: NodeObservation) -> bool:
     """Whether a node's report says that its disk is full or hangs, or that it is stopping. Such a node
     accepts no new data, so it neither leads nor counts toward a majority."""
     return any(name in ("disk", "sync", "stopping") for name, _ in answer.get("problems", ()))
+
+
+def lacks_quorum(state: ClusterState, group: GroupId, node: NodeId, peers: Container[NodeId]) -> bool:
+    """Whether ``node`` and the ``peers`` that it reaches have no majority of a group's voters."""
+    voters = [one.node for one in state.placements.get(group, ()) if one.role != ReplicaRole.LEARNER]
+    return bool(voters) and 2 * len([one for one in voters if one == node or one in peers]) <= len(voters)
 
 
 def groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:

@@ -149,7 +149,8 @@ class Batch:
                     if call.is_given_up:  # Its outcome came first, but the scope is used up.
                         break
             if scope.cancelled_caught:
-                self._finish(call, b"", cancelled(is_undone=call.invoker.is_undone))
+                error_of_call = cancelled(is_undone=call.invoker.is_undone, outage=self._session.outage())
+                self._finish(call, b"", error_of_call)
 
     async def _run(self, call: _Call) -> bytes:
         session, invoker = self._session, call.invoker

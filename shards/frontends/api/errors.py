@@ -64,10 +64,11 @@ def error_of(denial: Denial) -> QuorateError:
     return Unavailable(denial.text) if denial.cause == Cause.NO_NEWS else Unauthenticated(denial.text)
 
 
-def cancelled(*, is_undone: bool) -> dict[str, Any]:
-    """The error of a call that its caller has given up."""
+def cancelled(*, is_undone: bool, outage: str = "") -> dict[str, Any]:
+    """The error of a call that its caller has given up. ``outage`` names the groups that it may have waited
+    for."""
     retry = Retry.SAFE if is_undone else Retry.AMBIGUOUS
-    return {"kind": "Cancelled", "message": "the caller gave up", "retry": retry}
+    return {"kind": "Cancelled", "message": f"the caller gave up{outage}", "retry": retry}
 
 
 def described(error: BaseException) -> dict[str, Any]:

@@ -15,16 +15,18 @@ from typing import Final
 import trio
 
 from quorate.primitives.levels import LEVEL_OF_CALLERS
-from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.router.client.client import Client, attach
 from quorate.router.links.link import ByteLink
 from quorate.router.links.network import Poller
 from quorate.router.wire.connection import Welcome
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.engine import Engine
+from quorate.shards.engine.health.readiness import lacks_quorum
 from quorate.shards.frontends.api.dialect import API
 from quorate.shards.frontends.api.service import SESSIONS_MAX, Login, Service
 from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.gate import NO_NEWS
 from quorate.shards.frontends.gate.on_behalf import dial_for
 from quorate.shards.frontends.grpc.port import Port
 from quorate.shards.frontends.monitoring.measured import ApiCounts
@@ -71,16 +73,38 @@ class GrpcPort:
         return ApiCounts(self.port.door, refused, sessions=len(self._service.sessions))
 
     def trouble(self) -> str:
-        """Why programs should go to another node. Only group 0 counts: the loss of another group's majority
-        looks the same from every node."""
-        if self._engine.leaderships.is_stopping:
+        """Why the node can serve no call at all."""
+        engine = self._engine
+        if engine.leaderships.is_stopping:
             return "the node is about to stop"
-        system = self._engine.groups.get(SYSTEM_GROUP)
-        if system is None or not self._ready.is_set():
+        shard_map = engine.shard_map
+        if shard_map is None or engine.node not in shard_map.nodes:
             return "the node is not ready yet"
-        if system.is_sidelined:
-            return ""  # It reaches a majority, and forwards calls. Programs that left would lose their locks.
-        return "" if system.replica.has_leader else "the node has no contact with a majority of the cluster"
+        if self.port.door.gate.lacks_news:
+            return NO_NEWS.text
+        if self._is_in_minority() and not any(
+            group != SYSTEM_GROUP and self._reaches(GroupId(group)) for group in shard_map.groups
+        ):
+            return "the node has no contact with a majority of group 0, or of any other group"
+        return ""
+
+    def is_cut_off(self, group: GroupId) -> bool:
+        """Whether other nodes may serve a group that this one cannot reach. If the node has contact with a
+        majority of the cluster, the loss of a group's quorum looks the same from every node."""
+        return self._is_in_minority() and not self._reaches(group)
+
+    def _is_in_minority(self) -> bool:
+        system = self._engine.groups.get(SYSTEM_GROUP)
+        # A sidelined node reaches a majority, and forwards calls. Programs that left would lose their locks.
+        return system is None or not (system.is_sidelined or system.replica.has_leader)
+
+    def _reaches(self, group: GroupId) -> bool:
+        engine = self._engine
+        state, driver = engine.cluster, engine.groups.get(group)
+        if driver is not None and driver.replica.is_voter:
+            return driver.replica.has_leader
+        peers = engine.forwarding.working_peers
+        return state is not None and not lacks_quorum(state, group, engine.node, peers)
 
     def connect(
         self, login: Login, timeout_s: float, namespace: str | None, name: str | None

@@ -13,9 +13,11 @@ import trio
 from quorate.primitives.errors import ClientClosed, Overloaded, Unavailable
 from quorate.primitives.types.log.handle import LogEntry
 from quorate.primitives.wire.codec import check_name, check_namespace
+from quorate.primitives.wire.ids import GroupId
 from quorate.router.client.client import Client
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause
+from quorate.shards.engine.health.wording import name_groups
 from quorate.shards.frontends.api import batches, standard
 from quorate.shards.frontends.api.errors import (
     EXPECTED,
@@ -63,6 +65,9 @@ class Place(Protocol):
 
     def trouble(self) -> str:
         """Why programs should go elsewhere, such as a node that is cut off; empty if they need not."""
+
+    def is_cut_off(self, group: GroupId) -> bool:
+        """Whether programs that need this group should go elsewhere."""
 
 
 class Service:
@@ -181,10 +186,10 @@ class Service:
         try:
             with session.used():
                 while not ping.close:
-                    if not (trouble := self._place.trouble()):
+                    if not (trouble := self._trouble_of(session)):
                         sound_s = trio.current_time()
                     elif trio.current_time() - sound_s >= settings.timeout_ms / 1000:
-                        raise Unavailable(trouble)  # Its leases have run out anyway.
+                        raise Unavailable(trouble)  # Its leases in the lost groups have run out anyway.
                     session.ping(ping.clock, ping.held)
                     if (data := await exchange.receive()) is None:
                         return
@@ -193,6 +198,15 @@ class Service:
             raise Unauthenticated(str(error)) from None
         session.close()
         await session.ended.wait()
+
+    def _trouble_of(self, session: Session) -> str:
+        """Why a program should open its session elsewhere."""
+        if trouble := self._place.trouble():
+            return trouble
+        lost = sorted(filter(self._place.is_cut_off, session.needed_groups()))
+        if not lost:
+            return ""
+        return f"the node has no contact with a majority of the cluster, or of {name_groups(lost).lower()}"
 
     # --- Calls ----------------------------------------------------------------------------------------
 
@@ -207,7 +221,7 @@ class Service:
         caller, invoker = await self._identify(peer), invoker_of(path)
         request = invoker.parse(data)
         session = await self._session(caller, invoker.session_id(request))
-        with session.used(), self._counted(peer.connection, invoker):
+        with session.used(is_call=True), self._counted(peer.connection, invoker):
             return invoker.response(session, await invoker.call(session, request))
 
     async def _stream(self, path: str, exchange: Exchange) -> None:
@@ -215,7 +229,7 @@ class Service:
         request = invoker.parse(await _first(exchange))
         session = await self._session(caller, invoker.session_id(request))
         serve = self._watch if invoker.kind == "watching" else _take if invoker.kind == "taking" else _list
-        with session.used(), self._counted(exchange.peer.connection, invoker):
+        with session.used(is_call=True), self._counted(exchange.peer.connection, invoker):
             await serve(invoker, session, request, exchange)
 
     @contextmanager
@@ -252,7 +266,7 @@ async def _take(invoker: Invoker, session: Session, request: Any, exchange: Exch
         exchange.send(response)
         nursery.cancel_scope.cancel()
     if response is None:
-        raise failure(cancelled(is_undone=invoker.is_undone))
+        raise failure(cancelled(is_undone=invoker.is_undone, outage=session.outage()))
 
 
 async def _list(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:

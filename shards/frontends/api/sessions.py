@@ -22,15 +22,24 @@ import trio
 from quorate.primitives.errors import ClientClosed, ClusterMismatch, Overloaded, SessionLost
 from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
 from quorate.primitives.types.election.handle import Term
+from quorate.primitives.wire.ids import GroupId
 from quorate.router.client.client import Client
 from quorate.router.session.node_requests import unreachable
 from quorate.shards.engine.access.standing import Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
 from quorate.shards.frontends.api.messages import API_VERSION, encode
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.port import LATE
+from quorate.shards.frontends.grpc.wire.status import Status
 
 DRIFT: Final = 0.98
 """The part of a time that is promised, since clocks drift."""
 HOLDS_MAX: Final = 32_768
+EARLY_SHARE: Final = 0.1
+EARLY_S_MAX: Final = 0.25
+"""In an outage, a call ends by this share of its time before its deadline, but by no more than these seconds.
+At the deadline itself, the caller's library reports an error of its own, which names no group."""
+_PAUSE_S: Final = 0.01
 NEEDS_SESSION: Final = "this call holds something, so its target needs a session: see SessionService.Open"
 
 
@@ -76,7 +85,14 @@ class Session:
         self._numbers: Final = count(1)
         self._heard_s, self._their_us = trio.current_time(), 0
         self._life: Final = trio.CancelScope(deadline=self._heard_s + timeout_s)
-        self._uses: Final[set[trio.CancelScope]] = set()
+        self._uses: Final[dict[trio.CancelScope, float]] = {}
+        """For each call, the time at which an outage ends it."""
+        self._alarm = trio.CancelScope()
+        """Its deadline is no later than any of these times."""
+        self._outage = ""
+        """The reason for which calls were last ended early."""
+        self._missed: Final[set[GroupId]] = set()
+        """The groups that were down when a call was given up, and have not answered since."""
         self._is_over = False
         self._denial: Denial | None = None
         """Why the gate has ended the caller's pass."""
@@ -91,7 +107,7 @@ class Session:
                 started()
                 try:
                     with self._life:
-                        await trio.sleep_forever()
+                        await self._end_late_calls()
                 finally:
                     self._end()
         finally:
@@ -124,11 +140,17 @@ class Session:
         return self._is_over or self._life.cancel_called
 
     @contextmanager
-    def used(self) -> Iterator[None]:
-        """The block of a call. If the session ends, it is cancelled and raises SessionLost."""
+    def used(self, *, is_call: bool = False) -> Iterator[None]:
+        """The block of a call or a stream. If the session ends, it is cancelled and raises SessionLost.
+        ``is_call``: in an outage it raises Failure just before its deadline."""
         self._check_open()
+        due_s = trio.current_effective_deadline() if is_call else math.inf
+        if math.isfinite(due_s):
+            due_s -= min(EARLY_S_MAX, EARLY_SHARE * (due_s - trio.current_time()))
+            if due_s < self._alarm.deadline:
+                self._alarm.deadline = due_s
         with trio.CancelScope() as scope:
-            self._uses.add(scope)
+            self._uses[scope] = due_s
             if self._tell is None:
                 self._life.deadline = math.inf
             try:
@@ -138,10 +160,12 @@ class Session:
                     self.close()
                 raise
             finally:
-                self._uses.remove(scope)
+                del self._uses[scope]
                 if self._tell is None and not self._uses:
                     self._life.deadline = trio.current_time() + self.timeout_s
         if scope.cancelled_caught:
+            if not self.is_over:
+                raise Failure(Status.DEADLINE_EXCEEDED, f"{LATE}{self._outage}")
             raise self._lapsed() or SessionLost("the session ended while the call was under way")
 
     def _check_open(self) -> None:
@@ -167,6 +191,41 @@ class Session:
             self._watcher = client
         assert isinstance(client, Client)
         return client
+
+    # --- Outages --------------------------------------------------------------------------------------
+
+    def outage(self) -> str:
+        """Names the nodes or groups that the session's calls wait for in vain, as the end of a late call's
+        error. Empty if there are none."""
+        driver = self.client.driver
+        reason = driver.why_waiting()
+        if reason:
+            self._missed.update(number for number, group in driver.core.groups.items() if group.backoff.tries)
+        return reason and f"; {reason}"
+
+    def needed_groups(self) -> set[GroupId]:
+        """The groups in which the program has calls, grants or watches, or has given a call up."""
+        groups = self.client.driver.core.groups
+        self._missed.intersection_update(number for number in groups if groups[number].backoff.tries)
+        needed = self._missed | {number for number, group in groups.items() if group.is_in_use}
+        if self._watcher is not None:
+            core = self._watcher.driver.core
+            needed.update(core.watches.streams, (one for one in core.groups if core.groups[one].is_in_use))
+        return needed
+
+    async def _end_late_calls(self) -> None:
+        """Runs until cancelled. One timer serves all calls, since few come near their deadline."""
+        while True:
+            with trio.CancelScope(deadline=min(self._uses.values(), default=math.inf)) as self._alarm:
+                await trio.sleep_forever()
+            now_s = trio.current_time()
+            late = [scope for scope, due_s in self._uses.items() if due_s <= now_s]
+            self._uses.update(dict.fromkeys(late, math.inf))
+            if late and (outage := self.outage()):
+                self._outage = outage
+                for scope in late:
+                    scope.cancel()
+            await trio.sleep(_PAUSE_S)
 
     # --- Promises -------------------------------------------------------------------------------------
 

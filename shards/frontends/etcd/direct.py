@@ -244,7 +244,7 @@ class DirectCalls:
             if begun.begun_ms > begun_by_ms:
                 break
             self.give_up(begun)
-            begun.link.connection.fail(begun.call, failure.code, failure.text)
+            begun.link.connection.fail(begun.call, failure.code, failure.text, failure.trailers)
             begun.link.flush()
 
     # --- Answers ------------------------------------------------------------------------------------------
@@ -267,7 +267,7 @@ class DirectCalls:
         link, call, answer = begun.link, begun.call, asked.answer
         if asked.error is not None and not is_overload(asked.error):
             failure = self._explain(asked.error)
-            link.connection.fail(call, failure.code, failure.text)
+            link.connection.fail(call, failure.code, failure.text, failure.trailers)
             return
         if asked.error is not None or answer is None or answer.code != Code.OK:
             self._leave(link, call, begun.message, True)

@@ -411,7 +411,7 @@ class Gateway:
             space.ref,
             self._view.headers,
             self._soon,
-            explain=lambda error: self._logins.explained(caller, failure_of(error)),
+            explain=lambda error: self._leaders.explained(self._logins.explained(caller, failure_of(error))),
             leave=self.port.begin,
         )
         return _Session(space, lines, self._random, driver, direct)

@@ -1,17 +1,20 @@
 """Refuses and ends the calls that require a leader while the key space has none.
 
 That is how programs such as Kubernetes learn that their node is cut off, and go to another one.
+Any call that fails for lack of a leader also names the group, in a trailer.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, Protocol
 
 import trio
 
 from quorate.shards.frontends.etcd.local_view import ASK_S
-from quorate.shards.frontends.grpc.calls import Failure, Peer
+from quorate.shards.frontends.etcd.wire.refusals import TIMED_OUT, with_cause
+from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.methods import Exchange, Streaming, Unary
 from quorate.shards.frontends.grpc.wire.status import Status
 
@@ -33,6 +36,9 @@ class Group(Protocol):
 
     def patience(self) -> float:
         """The factor for timeouts, by the election timeout."""
+
+    def outage(self) -> str:
+        """Names the group if it has no leader; otherwise empty."""
 
 
 class Leaders:
@@ -72,14 +78,31 @@ class Leaders:
                 raise no_leader()
             await trio.sleep(_PAUSE_S)
 
+    def explained(self, failure: Failure) -> Failure:
+        """The failure of a call, with the group's name if it may be due to the lack of a leader."""
+        may_be_due = failure.trailers is None and failure.text.startswith((TIMED_OUT, NO_LEADER))
+        outage = self._group.outage() if may_be_due else ""
+        return with_cause(failure, outage) if outage else failure
+
+    @contextmanager
+    def _explaining(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            failure = failure_in(error)
+            if failure is None or (explained := self.explained(failure)) is failure:
+                raise
+            raise explained from None
+
     def unary(self, method: Unary) -> Unary:
         """The method, for callers that may require a leader. Once a call has begun, it goes on: a change may
         still take effect."""
 
         async def serve(peer: Peer, data: bytes) -> bytes:
-            if peer.needs_leader:
-                await self._require()
-            return await method(peer, data)
+            with self._explaining():
+                if peer.needs_leader:
+                    await self._require()
+                return await method(peer, data)
 
         return serve
 
@@ -87,9 +110,10 @@ class Leaders:
         """The same for streams, which also end when the leader is lost."""
 
         async def serve(exchange: Exchange) -> None:
-            if not exchange.peer.needs_leader:
-                await method(exchange)
-                return
+            with self._explaining():
+                await (serve_with_leader if exchange.peer.needs_leader else method)(exchange)
+
+        async def serve_with_leader(exchange: Exchange) -> None:
             await self._require()
             with trio.CancelScope() as scope:
                 self._streams.add(scope)

@@ -83,6 +83,13 @@ class LocalView:
             return NodeId(0)
         return NodeId(self._engine.routing.next_node(group) or 0)
 
+    def outage(self) -> str:
+        """Names the group if it has no leader; otherwise empty."""
+        group = self._group()
+        if group is None or self.leader():
+            return ""
+        return f"the node reaches no leader of group {group}, which has the key space: see `quorate status`"
+
     @property
     def has_alarms(self) -> bool:
         """Whether the cluster's level has alarms."""

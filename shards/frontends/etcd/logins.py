@@ -37,6 +37,7 @@ from quorate.shards.frontends.etcd.wire.refusals import (
     PERMISSION_DENIED,
     TIMED_OUT,
     refusal,
+    with_cause,
 )
 from quorate.shards.frontends.gate.gate import Denied, Gate, Need
 from quorate.shards.frontends.grpc.calls import Failure, Peer
@@ -53,7 +54,8 @@ _TEXTS: Final = {Cause.ANONYMOUS: NO_USER, Cause.TOKEN: BAD_TOKEN, Cause.NO_NEWS
 
 def translated(denial: Denial) -> Failure:
     """A denial in the words that etcd's clients compare."""
-    return refusal(_TEXTS.get(denial.cause, PERMISSION_DENIED))
+    failure = refusal(_TEXTS.get(denial.cause, PERMISSION_DENIED))
+    return with_cause(failure, denial.text) if denial.cause == Cause.NO_NEWS else failure
 
 
 class Logins:

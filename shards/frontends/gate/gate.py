@@ -34,7 +34,7 @@ START_S: Final = 2.0
 when a peer with access control comes."""
 MISSING_MAX: Final = 10_000
 NO_NEWS: Final = Denial(
-    Cause.NO_NEWS, "the node has no news from the cluster's leader, so it does not know the present users"
+    Cause.NO_NEWS, "the node has no news from the leader of group 0, so it does not know the present users"
 )
 LOCAL_CALLER: Final = Caller("", is_trusted=True)
 """A client inside the node's process. Without TLS other nodes cannot recognize it, so under access control
@@ -131,6 +131,12 @@ class Gate:
     def is_unsure(self, caller: Caller) -> bool:
         """Whether the node has yet to learn if this caller needs a user; see ``cluster_news.py``."""
         return self._news is not None and self._news.are_needed and not caller.is_trusted
+
+    @property
+    def lacks_news(self) -> bool:
+        """Whether the node refuses all callers until it has the first news of group 0."""
+        news = self._news
+        return news is not None and not news.have_come and (news.are_needed or bool(self.access().users))
 
     def _is_behind(self, caller: Caller, needs_news: bool) -> bool:
         if needs_news and self.is_unsure(caller):

@@ -1,4 +1,12 @@
-"""Whether a node serves, and if not, why. For load balancers, Kubernetes and people."""
+"""Whether a node serves, and if not, why. For load balancers, Kubernetes and people.
+
+Kubernetes uses one answer for two decisions: whether the node gets clients, and whether a rolling restart may
+stop the next node. So a group without a quorum counts in two ways. A node that was ready stays ready, since
+no other node serves that group either. A node that has started since then cannot catch up in that group. It
+is not ready, and the rolling restart waits instead of costing more groups their quorum.
+
+A node that hears no leader of group 0 is never ready: it may be on the small side of a partition.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +15,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.primitives.version import VERSION
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
 from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
-from quorate.shards.engine.health.readiness import Check, groups_to_replace, is_ready
+from quorate.shards.engine.health.readiness import Check, groups_to_replace, is_ready, lacks_quorum
 from quorate.shards.engine.health.reservations import reservation_warnings
 from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
 from quorate.shards.replica.system.quotas import quotas, reached
@@ -25,6 +34,15 @@ _MISSED_USERS: Final = "it has missed a change of users; check its disk and its 
 
 def node_checks(node: MeasuredNode) -> list[Check]:
     """All conditions for a node to be ready. ``/readyz``, its metric and the cluster's verdict use them."""
+    return _node_checks(node, was_ready=node.was_ready())
+
+
+def serves_other_groups(node: MeasuredNode) -> bool:
+    """Whether only groups without a quorum keep a starting node from being ready."""
+    return not node.engine.ready and is_ready(_node_checks(node, was_ready=True))
+
+
+def _node_checks(node: MeasuredNode, *, was_ready: bool) -> list[Check]:
     lacks = missing_directory(node.name, node.data, node.siblings, node.cluster.voters_away)
     awaited = ", ".join(node.peers.awaited())
     state = node.engine.cluster
@@ -36,21 +54,22 @@ def node_checks(node: MeasuredNode) -> list[Check]:
         Check("directories", foreign_stores(node.data, node.siblings), is_serving=True),
         Check("users", _MISSED_USERS if node.clients.door.gate.has_missed_users else ""),
     ]
-    return [*(check for check in found if check.problem), *checks(node.engine)]
+    return [*(check for check in found if check.problem), *checks(node.engine, was_ready=was_ready)]
 
 
-def checks(engine: Engine) -> list[Check]:
-    """The conditions that the engine knows."""
+def checks(engine: Engine, *, was_ready: bool = False) -> list[Check]:
+    """The conditions that the engine knows. ``was_ready``: see :class:`MeasuredNode`."""
     formed = engine.shard_map is not None
     leaderless = [
         group
         for group, driver in sorted(engine.groups.items())
         if driver.replica.is_voter and not driver.replica.leader and not driver.is_sidelined
     ]
+    outlasts = was_ready and _lack_quorums(engine, leaderless)
     found = [
         Check("cluster", "" if formed else "the cluster has not formed, or this node has not joined it yet"),
         Check("store", "the store is temporarily rejecting writes" if engine.writer.is_stalled else ""),
-        Check("groups", _groups_text("no leader", leaderless)),
+        Check("groups", _groups_text("no leader", leaderless), is_serving=outlasts),
         Check("disk", _DISK_FULL if engine.disk.shortage else "", is_serving=True),
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
@@ -58,11 +77,19 @@ def checks(engine: Engine) -> list[Check]:
         # If no other node can do better, clients should still come here.
         problem = f"a write has waited {hung_ms // 1000} s for the disk"
         found.append(Check("sync", problem, is_serving=not engine.hung_disks.is_sidelined))
-    if not engine.ready and is_ready(found):
+    if not (engine.ready or outlasts) and is_ready(found):
         found.append(Check("replicas", "the node is still creating or opening its replicas"))
     else:
         found.append(Check("replicas", _groups_text("catching up", engine.catching_up())))
     return found
+
+
+def _lack_quorums(engine: Engine, leaderless: Sequence[GroupId]) -> bool:
+    """Whether these groups lack a leader because their nodes are down, not because this one is cut off."""
+    state, peers = engine.cluster, engine.forwarding.working_peers
+    if not leaderless or state is None or not engine.groups[SYSTEM_GROUP].replica.has_leader:
+        return False
+    return all(lacks_quorum(state, group, engine.node, peers) for group in leaderless)
 
 
 def standby_checks(process: OnDatabase) -> list[Check]:

@@ -124,6 +124,8 @@ class MeasuredNode(NamedTuple):
     """None: the node keeps its data on its disk."""
     siblings: frozenset[str] = frozenset()
     """The further nodes that run on its host."""
+    was_ready: Callable[[], bool] = bool
+    """Whether all its groups have had leaders at some time since its start."""
 
     def disk(self) -> DiskSpace:
         """Measures the disk of the node's directory."""

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from quorate.ops.cli import app
-from quorate.ops.nodes.notify import ServiceManager
+from quorate.ops.nodes.notify import OUTAGE_S, ServiceManager
 from quorate.shards.storage.store.directory import StoreDirectory
 from tests.helpers.waiting import GUARD_S
 
@@ -59,6 +59,22 @@ async def test_it_reports_what_the_node_waits_for_and_then_that_it_serves(
         needs[0] = "leaders of 3 of its 17 groups"
         await trio.sleep(60)
         assert received(listening) == ["STATUS=waiting for leaders of 3 of its 17 groups"]
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_start_ends_once_only_groups_without_a_quorum_have_held_it_up_for_a_while(
+    manager: tuple[socket.socket, str], autojump_clock: trio.testing.MockClock
+) -> None:
+    listening, name = manager
+    serves_others = [True]
+    async with trio.open_nursery() as nursery:
+        report = ServiceManager({"NOTIFY_SOCKET": name}).report
+        nursery.start_soon(report, trio.Event(), lambda: "leaders", str, lambda: serves_others[0])
+        for serves_others[0] in (True, False, True):
+            await trio.sleep(OUTAGE_S - 1.5)
+        assert received(listening) == ["STATUS=waiting for leaders"]
+        await trio.sleep(60)
+        assert received(listening) == ["READY=1"]
         nursery.cancel_scope.cancel()
 
 

@@ -18,7 +18,7 @@ import trio
 from quorate.shards.frontends.etcd.services.unserved import UNSERVED
 from quorate.shards.frontends.etcd.serving.plain_requests import PlainRequest
 from quorate.shards.frontends.etcd.wire.json_writer import JsonWriter
-from quorate.shards.frontends.etcd.wire.refusals import STOPPED
+from quorate.shards.frontends.etcd.wire.refusals import CAUSE, STOPPED
 from quorate.shards.frontends.grpc.call_limits import CallLimits
 from quorate.shards.frontends.grpc.calls import Failure, failure_in
 from quorate.shards.frontends.grpc.link import FAILED, Link
@@ -246,14 +246,20 @@ def _fail(request: PlainRequest, failure: Failure) -> None:
         "http_code": status,
         "message": failure.text,
         "http_status": HTTPStatus(status).phrase,
+        **_cause(failure),
     }
     request.tell([_json({"error": told})], status)
 
 
 def _refuse(request: PlainRequest, failure: Failure) -> None:
-    told = {"error": failure.text, "code": failure.code, "message": failure.text}
+    told = {"error": failure.text, "code": failure.code, "message": failure.text, **_cause(failure)}
     request.reply(_STATUSES.get(failure.code, 500), [_json(told)])
     request.end()
+
+
+def _cause(failure: Failure) -> dict[str, str]:
+    cause = dict(failure.trailers or ()).get(CAUSE)
+    return {} if cause is None else {"cause": cause.decode()}
 
 
 def _json(told: Any) -> bytes:

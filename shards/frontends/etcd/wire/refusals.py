@@ -33,6 +33,8 @@ TIMED_OUT: Final = "etcdserver: request timed out"
 TOO_MANY_REQUESTS: Final = "etcdserver: too many requests"
 STOPPED: Final = "etcdserver: server stopped"
 NO_SPACE: Final = "etcdserver: mvcc: database space exceeded"
+CAUSE: Final = b"quorate-cause"
+"""The trailer that says what etcd's text must not."""
 
 _CODES: Final = {
     Refusal.COMPACTED: Status.OUT_OF_RANGE,
@@ -54,6 +56,11 @@ _CODES: Final = {
 def refusal(text: str) -> Failure:
     """The failure with one of etcd's texts."""
     return Failure(_CODES.get(text, Status.INVALID_ARGUMENT), text)
+
+
+def with_cause(failure: Failure, cause: str) -> Failure:
+    """The same failure, with its cause in a trailer."""
+    return Failure(failure.code, failure.text, [(CAUSE, cause.encode())])
 
 
 def elsewhere(what: str, command: str) -> Failure:

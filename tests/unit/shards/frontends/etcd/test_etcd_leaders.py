@@ -33,6 +33,9 @@ class Stage:
     def patience(self) -> float:
         return self.factor
 
+    def outage(self) -> str:
+        return "" if self.node else "group 3 has no leader"
+
     async def stream(self, peer: Peer) -> None:
         exchange: Any = SimpleNamespace(peer=peer)
         try:
@@ -121,3 +124,14 @@ async def test_a_longer_election_timeout_gives_an_election_longer(autojump_clock
         assert not stage.ended
         await trio.sleep(2 * END_S)
         assert stage.ended == [(STRICT, NO_LEADER)]
+
+
+async def test_a_refusal_keeps_etcds_text_and_names_the_group_in_a_trailer(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    stage = Stage()
+    stage.node = 0
+    with pytest.raises(Failure) as refused:
+        await stage.call(STRICT)
+    assert refused.value.text == NO_LEADER
+    assert refused.value.trailers == [(b"quorate-cause", b"group 3 has no leader")]

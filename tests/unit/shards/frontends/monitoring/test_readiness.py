@@ -90,3 +90,21 @@ def test_a_node_is_ready_from_when_it_has_applied_what_it_missed(
     for _ in range(50):
         engines.write(1)
         assert engines.is_ready
+
+
+@pytest.mark.parametrize(
+    ("down", "was_ready", "stays_ready"),
+    [((4, 5), True, True), ((4, 5), False, False), ((2, 4, 5), True, False), ((2, 3, 4, 5), True, False)],
+    ids=["a survivor", "a restarted node", "a minority", "a lone node"],
+)
+def test_groups_without_a_quorum_leave_only_survivors_in_the_majority_ready(
+    down: tuple[int, ...], was_ready: bool, stays_ready: bool
+) -> None:
+    engines = Engines(nodes=range(1, 6), groups=5)
+    engines.run(2500)
+    for node in down:
+        engines.crash(NodeId(node))
+    engines.run(5000)
+    found = checks(engines.up[NodeId(1)], was_ready=was_ready)
+    assert [check.name for check in found if check.problem] == ["groups"]
+    assert is_ready(found) == stays_ready
