@@ -263,7 +263,11 @@ def test_calls_for_unopened_partitions_wait_alone_and_name_the_group():
         for number in range(3):
             writes.append(world.start(sparse.put, unopened[0], number))
             await trio.sleep(0.2)
-        await trio.sleep(6)
+        core = world.owner.driver.core
+        for _ in range(100):  # No healthy group backs off, or gets another route.
+            await trio.sleep(0.1)
+            for healthy in map(core.groups.get, world.healthy):
+                assert (healthy.backoff.tries, healthy.stall_ms) == (0, core.settings.stall_ms)
         for key in keys[:12]:
             with trio.fail_after(0.1):
                 await data.put(key, 1)
