@@ -11,8 +11,8 @@ import trio
 
 from quorate import TypeMismatch
 from quorate.primitives.wire.codec import encode_key
-from quorate.primitives.wire.ids import NodeId
-from quorate.router.slots import locate, slot_of_name
+from quorate.primitives.wire.ids import SLOTS, NodeId
+from quorate.router.slots import locate, slot_of_name, slot_of_partition
 from quorate.shards.engine import proven_lookups
 from tests.helpers.quiet_streams import Story
 
@@ -67,6 +67,19 @@ class Outage(Story):
         await data.put_many(dict.fromkeys(KEYS, 0))
         await data.size()
         return data
+
+    async def unopenable(self, group):
+        """Returns a map whose name is in ``group``, and which has opened only the partition of "first". Its
+        slots have seen a deletion, so the others cannot open without the group's leader."""
+        wide = self.owner.map(self.name_in(self.healthy[0]), partitions=1024)
+        await wide.put("first", 0)
+        first = slot_of_partition(self.map.salt, wide._ref.last.primitive, 0)
+        assert await wide.delete()
+        while True:
+            data = self.owner.map(self.name_in(group))
+            await data.put("first", 0)
+            if (slot_of_partition(self.map.salt, data._ref.last.primitive, 0) - first) % SLOTS < 1000:
+                return data
 
     async def begin(self):
         await trio.sleep(2)  # Followers learn what is committed.
@@ -245,11 +258,44 @@ def test_a_planted_hint_without_a_proof_is_noticed(monkeypatch):
         Outage(partial(through_a_stale_replica, "deleted")).run()
 
 
+def test_a_partition_opens_without_the_group_of_its_name():
+    async def story(world):
+        sparse = world.owner.map(world.name_in(world.dead[0]))
+        await sparse.put("first", 0)
+        await world.begin()
+        keys = world.keys_in(sparse, world.healthy)
+        with trio.fail_after(10):
+            assert await sparse.get(keys[0]) is None
+            for key in keys:
+                await sparse.put(key, 1)
+            assert await (await world.client(2)).map(sparse.name).get(keys[-1]) == 1
+
+    Outage(story).run()
+
+
+def test_a_stale_replica_opens_no_deleted_partition():
+    async def story(world):
+        group = world.dead[0]
+        [stale] = world.nodes_of(group) - set(DOWN)
+        data = await world.filled(group)
+        cached = (await world.client(stale)).map(data.name)
+        keys = world.keys_in(data, world.healthy)
+        assert await cached.get(keys[0]) == 0
+        await trio.sleep(2)
+        world.cluster.block([pair for node in DOWN for pair in ((stale, node), (node, stale))])
+        await trio.sleep(4)
+        assert await data.delete()
+        await world.begin()
+        for key in keys[:4]:
+            assert await waits(cached.put(key, 1))
+
+    Outage(story).run()
+
+
 def test_calls_for_unopened_partitions_wait_alone_and_name_the_group():
     async def story(world):
         group = world.dead[0]
-        sparse = world.owner.map(world.name_in(group))
-        await sparse.put("first", 0)
+        sparse = await world.unopenable(group)
         data = await world.filled(world.healthy[0])
         opened = world.place_of(sparse, "first")
         unopened = [
@@ -288,8 +334,7 @@ def test_calls_for_unopened_partitions_wait_alone_and_name_the_group():
 
 def test_a_write_to_an_unopened_partition_does_not_hold_up_the_next_lease():
     async def story(world):
-        sparse = world.owner.map(world.name_in(world.dead[0]))
-        await sparse.put("first", 0)
+        sparse = await world.unopenable(world.dead[0])
         data, opened = await world.filled(world.healthy[0]), world.place_of(sparse, "first")
         group = world.healthy[:1]
         key = next(key for key in world.keys_in(sparse, group) if world.place_of(sparse, key) != opened)

@@ -7,7 +7,8 @@ from typing import Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import decode_found, lookup_id_query
 from quorate.primitives.wire.ids import GroupId
-from quorate.primitives.wire.records import decode_answer, encode_query
+from quorate.primitives.wire.records import Read, decode_answer, encode_query
+from quorate.router.shardmap import ShardMap
 from quorate.router.slots import holds
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
@@ -26,8 +27,9 @@ class PartitionLookups:
         self._send_request: Final = send_request
         self._again: list[tuple[GroupId, Place, str]] = []
         """The openings to repeat at the next tick, each with the reason why it has failed."""
-        self._asked: dict[int, tuple[GroupId, PartitionLookup]] = {}
-        """Lookups under way, by number. Each gets an answer, if only that its outcome is unknown."""
+        self._asked: dict[int, tuple[GroupId, PartitionLookup, int]] = {}
+        """Lookups under way, by number, with their consistency level. Each gets an answer, if only that its
+        outcome is unknown."""
         self._next = 0
 
     def take(self, driver: GroupDriver) -> None:
@@ -38,12 +40,15 @@ class PartitionLookups:
         for lookup in lookups:
             if shard_map is None:
                 self._again.append((driver.group, lookup.place, "this node has no shard map yet"))
-                continue
-            self._next += 1
-            self._asked[self._next] = driver.group, lookup
-            slot = lookup.primitive.slot
-            query = lookup_id_query(slot, shard_map.epoch(slot), lookup.primitive.revision)
-            self._send_request(NodePart.LOOKUPS, self._next, shard_map.group(slot), encode_query(query))
+            else:
+                self._ask(shard_map, driver.group, lookup, Read.LINEARIZABLE)
+
+    def _ask(self, shard_map: ShardMap, group: GroupId, lookup: PartitionLookup, read: int) -> None:
+        self._next += 1
+        self._asked[self._next] = group, lookup, read
+        slot = lookup.primitive.slot
+        query = lookup_id_query(slot, shard_map.epoch(slot), lookup.primitive.revision)._replace(read=read)
+        self._send_request(NodePart.LOOKUPS, self._next, shard_map.group(slot), encode_query(query))
 
     def answered(self, origin: Origin, answer: bytes) -> None:
         """Continues creating a partition on its first use. ``answer`` is either the catalog's answer with the
@@ -54,21 +59,23 @@ class PartitionLookups:
         asked = self._asked.pop(origin.request, None)
         if asked is None:
             return
-        group, lookup = asked
+        group, lookup, read = asked
         driver = self._groups.all.get(group)
         if driver is None or not driver.leads or driver.intake.openings.asking(lookup.place) != lookup:
             return  # The leadership was lost meanwhile. If it is back, another lookup may be under way.
         code, _, result = decode_answer(answer)
-        shard_map = self._cluster.shard_map
+        shard_map, is_current = self._cluster.shard_map, read == Read.LINEARIZABLE
         if code == Code.OK:
             entry = decode_found(result)
             is_there = shard_map is None or holds(
                 shard_map.salt, lookup.slot, lookup.primitive, lookup.partition, entry.partitions
             )
             opened = (entry.type, entry.config) if is_there else None
-            driver.intake.lookup_answered(lookup.place, opened, self._outbox)
-        elif code == Code.CONDITION:
+            driver.intake.lookup_answered(lookup.place, opened, self._outbox, is_current=is_current)
+        elif code == Code.CONDITION and is_current:
             driver.intake.lookup_answered(lookup.place, None, self._outbox)
+        elif is_current and shard_map is not None and not driver.applier.deleted_behind(lookup.slot, 0):
+            self._ask(shard_map, group, lookup, Read.SEQUENTIAL)
         else:
             owner = 0 if shard_map is None else shard_map.group(lookup.primitive.slot)
             self._again.append((group, lookup.place, name_unreachable(owner)))

@@ -7,8 +7,12 @@ lookup. The record is refused if a deletion was logged in between. So a deleted 
 Meanwhile the request waits in a *line*. A session's commands in one slot share a line, because they must stay
 in order. The queries for one partition share another. No line holds back any other.
 
-If the name's group does not answer, the leader refuses the waiting requests with ``WRONG_SLOT`` and a text
-that names that group. After this code, clients of every release retry only the slot's calls. After
+If the name's group has no leader, any of its replicas may answer, since an id's type and configuration never
+change. That replica may have missed the deletion. But a deletion is logged in the slot of every partition,
+open or not. So the OPEN record then has revision 0, and is refused if the slot has ever seen a deletion.
+
+In that case, or if no replica answers, the leader refuses the waiting requests with ``WRONG_SLOT`` and a text
+that names the group. After this code, clients of every release retry only the slot's calls. After
 ``UNAVAILABLE`` they would pause all calls to this group, which is healthy.
 """
 
