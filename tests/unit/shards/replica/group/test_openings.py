@@ -82,6 +82,8 @@ def test_a_lookup_without_an_answer_is_repeated() -> None:
     primitive = stage.use(70, LockMachine.TYPE)
     for code in (Code.LOST, Code.UNAVAILABLE, Code.NOT_LEADER):
         stage.questions.answered(stage.asked.pop(), encode_answer(code, 0))
+        # Then any replica is asked. It may be stale, so its "no" decides nothing.
+        stage.questions.answered(stage.asked.pop(), encode_answer(Code.CONDITION, 60))
         assert not stage.asked
         stage.questions.tick()
     found = encode_found(Found(Revision(70), LockMachine.TYPE, 0, b""))
