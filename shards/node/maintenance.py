@@ -6,6 +6,7 @@ import errno
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -130,6 +131,8 @@ async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:
         await trio.sleep(QUOTAS_S)
         if quotas(parts.cluster.settings):
             break
+    # The meter needs the whole client. On this thread, that import would silence the node for 100 ms.
+    await trio.to_thread.run_sync(import_module, "quorate.shards.node.quotas")
     from quorate.shards.node.namespace_use import NamespaceUse
     from quorate.shards.node.quotas import QuotaMeter
 
