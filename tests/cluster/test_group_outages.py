@@ -134,15 +134,19 @@ class Python:
 class Grpc:
     """Like gRPC's libraries, it connects again after its node has restarted."""
 
-    def __init__(self, stack, address, token):
+    def __init__(self, stack, address, token, *, has_session=True):
+        """Calls without a session would share one client in the node, which is not new."""
+        self._has_session = has_session
         self._connect = lambda: stack.enter_context(Api(address, token))
         self._api = self._connect()
 
     def call(self, seconds, call):
         for _ in range(2):
             api, own = self._api, self._api.metadata
-            api.metadata = [*own, (b"grpc-timeout", b"%dS" % seconds)]
             try:
+                if self._has_session and not api.session:
+                    api.open()
+                api.metadata = [*own, (b"grpc-timeout", b"%dS" % seconds)]
                 return call(api)
             except ConnectionError:
                 self._api = self._connect()
@@ -162,7 +166,9 @@ class Grpc:
 
 class Etcd:
     def __init__(self, stack, nodes, name, token):
-        self._ports = {one: Grpc(stack, nodes.address(name, one), token) for one in (HEALTHY, DEAD)}
+        self._ports = {
+            one: Grpc(stack, nodes.address(name, one), token, has_session=False) for one in (HEALTHY, DEAD)
+        }
 
     def write(self, group, seconds):
         """The node has a timeout of its own."""
@@ -201,6 +207,8 @@ class Scene:
             for name in (KEPT, DELETED):
                 client.map(name).put_many({f"k{number}": "value" for number in range(100)}, timeout=GUARD_S)
                 self.keys[name] = self._healthy_key(client.admin("primitive-info", name)["partitions"])
+            # Without a leader, a replica restarts from its stored state. It stores that to hash it.
+            wait_until(lambda: client.status(hashes=True)["hashes_missing"] == [])
         if access == "on":
             self.token, self.revoked = self._new_user("root"), self._new_user("bob")
             nodes.administer(f"access on --token-file {nodes.data / 'root'}")
@@ -291,7 +299,7 @@ def check_proxy(scene):
         ) as process,
         ExitStack() as stack,
     ):
-        client = Grpc(stack, process.address, SECRET)
+        client = Grpc(stack, process.address, SECRET, has_session=False)
         assert client.write(HEALTHY, GUARD_S) == SERVED
         assert names(told := client.write(DEAD, SHORT_S), DEAD), told
 
