@@ -115,14 +115,14 @@ STATEMENTS = [
 def shop(tmp_path, monkeypatch):
     def imported(statement='row["items"] = EMPTY', more=""):
         (tmp_path / "shop_rules.py").write_text(RULES)
-        (tmp_path / "shop.py").write_text(SOURCE.format(statement=statement) + more)
+        (tmp_path / "constant_shop.py").write_text(SOURCE.format(statement=statement) + more)
         monkeypatch.syspath_prepend(tmp_path)
-        return importlib.import_module("shop")
+        return importlib.import_module("constant_shop")
 
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # The source check sees some of these changes.
         yield imported
-    for name in ("shop", "shop_rules"):
+    for name in ("constant_shop", "shop_rules"):
         del sys.modules[name]
     for version in (1, 2):
         machine_loading.CLASSES.pop(("ConstantShop", version), None)
@@ -153,7 +153,7 @@ def test_each_call_finds_the_constants_as_they_were(shop, statement):
 
 def test_a_node_stores_the_row_and_restores_the_constant(shop):
     carts = quorate.testing.machine(shop().Shop)
-    machine_loading.load("shop")
+    machine_loading.load("constant_shop")
     carts.call("open")
     for _ in range(2):
         assert carts.call("add", False) == carts.ask("cart") == ["x"]
