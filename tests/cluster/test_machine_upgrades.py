@@ -12,9 +12,11 @@ import pytest
 
 import quorate
 import quorate.testing
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S, wait_until
-from tests.languages.api import Api, Failed, proxy
+from tests.languages.api import SECRET, Api, Failed, proxy
+from tests.languages.histories.programs import go, needs_go
+from tests.languages.jvm import java, needs_java
 
 pytestmark = pytest.mark.cluster
 
@@ -115,6 +117,23 @@ def test_one_query_can_ask_for_the_upgrade_also_over_grpc(cluster):
         assert [client.machine(name).version() for name in ("python", "grpc")] == [1, 1]
         assert purse.ask("amount", auto_upgrade=True) == 500
         assert cbor2.loads(api.call("Machine.Ask", target, query="amount", auto_upgrade=True)) == 500
+
+
+@pytest.mark.long("languages")
+@pytest.mark.parametrize(
+    "language", [pytest.param("go", marks=needs_go), pytest.param("java", marks=needs_java)]
+)
+def test_one_query_can_ask_for_the_upgrade_in_other_languages(cluster, language, tmp_path):
+    programs, url = ROOT / "tests" / "languages" / "upgrading", f"{cluster.url}/{language}"
+    command = go(programs / "main.go", tmp_path) if language == "go" else java(programs / "Upgrading.java")
+    with cluster.blocking_client(namespace=language) as client, proxy(url) as process:
+        client.machine("purse", kind="Purse").call("put", 5)
+        env = environment(QUORATE_URL=url, QUORATE_PROXY=process.address, QUORATE_PROXY_SECRET=SECRET)
+        assert subprocess.check_output(command, env=env, text=True, timeout=GUARD_S).split() == [
+            "refused",
+            "500",
+        ]
+        assert client.machine("purse").version() == 2
 
 
 def test_a_slow_conversion_is_refused_and_its_state_machine_goes_on(cluster):
