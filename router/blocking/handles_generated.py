@@ -28,7 +28,7 @@ from quorate.primitives.types.map.handle_cached import CachedMap
 from quorate.primitives.types.read_write_lock.handle import ReadWriteHolder
 from quorate.primitives.types.semaphore.handle import PermitCounts, PermitHolder
 from quorate.primitives.types.work_queue.handle import TaskInfo, WorkLimits, WorkStats
-from quorate.primitives.types.work_queue.handle_failures import USUAL_PAUSE
+from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, USUAL_PAUSE
 from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.position import Position
@@ -1578,7 +1578,7 @@ class WorkQueue(Handle, Generic[V]):
         )
 
     def work(
-        self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
+        self, n: int = 1, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
         retry_max: float | None = None, timeout: float | None = None
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
@@ -1594,15 +1594,17 @@ class WorkQueue(Handle, Generic[V]):
         return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take(
-        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None,
-        timeout: float | None = None
+        self, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
+        retry_max: float | None = None, timeout: float | None = None
     ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
         After ``limit`` seconds another worker gets the task, even if this one is alive, unless it is finished
         or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
         raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
-        None. In Python, ``retry_max`` lets that pause double with each attempt, up to that many seconds.
+        None. In Python, ``retry_max`` lets that pause double with each attempt, up to that many seconds. In
+        Python, the pause is a second if neither is given, and doubles after the tenth attempt, up to a
+        minute.
 
         Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
         cancelled call leaves the queue as it was, which may take up to a second.
@@ -1610,8 +1612,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._obtain(timeout, "take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def try_take(
-        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None,
-        timeout: float | None = None
+        self, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
+        retry_max: float | None = None, timeout: float | None = None
     ) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none.
@@ -1619,7 +1621,7 @@ class WorkQueue(Handle, Generic[V]):
         return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take_many(
-        self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0,
+        self, n: int, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
         retry_max: float | None = None, timeout: float | None = None
     ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
@@ -3811,8 +3813,9 @@ class Task(Held, Generic[V]):
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
         that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
 
-        By default the first ten retries are immediate. Later ones wait a second, so that the tasks behind
-        it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``.
+        By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a minute, so
+        that other tasks get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
+        ``error``.
         """
         return self._call(timeout, "fail", retry_in, error=error)
 

@@ -272,6 +272,19 @@ def test_a_message_keeps_its_place_if_it_is_no_task_or_has_a_limit(
     assert rest(connection) == ["first", "second"]
 
 
+@pytest.mark.parametrize("headers", [{"task": "name", "id": "id"}, {}], ids=["task", "other message"])
+def test_an_urgent_message_that_keeps_returning_lets_lower_priorities_run(connect: Connect, headers) -> None:
+    connection, turns = connect(), 0
+    send(connection, "bad", headers=headers, priority=1)
+    send(connection, "good", priority=0)
+    while (message := get(connection)).payload == "bad":
+        turns += 1
+        assert turns < 20
+        message.requeue()
+    assert turns > 10
+    assert wait_until(lambda: get(connection)).payload == "bad"
+
+
 def test_a_limit_that_only_the_queue_has_still_makes_a_dead_letter(connect: Connect, jobs: Any) -> None:
     connection = connect()
     send(connection, "bad", "good", headers={"task": "name", "id": "id"})

@@ -32,6 +32,7 @@ from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.levels import LEVEL_OF_ERRORS
 from quorate.primitives.public import publish
 from quorate.primitives.types.work_queue.handle_failures import (
+    USUAL_BLOCK_PAUSE,
     USUAL_PAUSE,
     Pauses,
     cancellations,
@@ -273,8 +274,9 @@ class Task(Held, Generic[V]):
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
         that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
 
-        By default the first ten retries are immediate. Later ones wait a second, so that the tasks behind
-        it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of ``error``."""
+        By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a minute, so
+        that other tasks get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
+        ``error``."""
         return await self._finish(Op.FAIL, *self._failure(fail_pause_ms(retry_in, self.attempt), error))
 
     def _failure(self, retry_ms: int | None, error: str) -> list[Any]:
@@ -567,7 +569,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         n: int = 1,
         *,
         limit: float | None = None,
-        retry_in: float | None = 1.0,
+        retry_in: float | None = USUAL_BLOCK_PAUSE,
         retry_max: float | None = None,
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``async for``, until :meth:`Work.close` is called. The
@@ -586,14 +588,20 @@ class WorkQueue(WatchedHandle, Generic[V]):
         return Work(lambda: self._take(limit_ms, retry), n)
 
     async def take(
-        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None
+        self,
+        *,
+        limit: float | None = None,
+        retry_in: float | None = USUAL_BLOCK_PAUSE,
+        retry_max: float | None = None,
     ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
         After ``limit`` seconds another worker gets the task, even if this one is alive, unless it is finished
         or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
         raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
-        None. In Python, ``retry_max`` lets that pause double with each attempt, up to that many seconds.
+        None. In Python, ``retry_max`` lets that pause double with each attempt, up to that many seconds. In
+        Python, the pause is a second if neither is given, and doubles after the tenth attempt, up to a
+        minute.
 
         Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
         cancelled call leaves the queue as it was, which may take up to a second.
@@ -616,7 +624,11 @@ class WorkQueue(WatchedHandle, Generic[V]):
         )
 
     async def try_take(
-        self, *, limit: float | None = None, retry_in: float | None = 1.0, retry_max: float | None = None
+        self,
+        *,
+        limit: float | None = None,
+        retry_in: float | None = USUAL_BLOCK_PAUSE,
+        retry_max: float | None = None,
     ) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none."""
@@ -628,7 +640,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         n: int,
         *,
         limit: float | None = None,
-        retry_in: float | None = 1.0,
+        retry_in: float | None = USUAL_BLOCK_PAUSE,
         retry_max: float | None = None,
     ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their

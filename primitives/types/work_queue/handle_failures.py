@@ -21,8 +21,10 @@ from quorate.primitives.wire.together import shown_name
 
 USUAL_PAUSE: Final = float("0")  # A literal could be the same object as a caller's.
 """The default of ``Task.fail``. Its identity tells it from an explicit 0."""
-_IMMEDIATE_RETRIES: Final = 10
-_LATER_PAUSE_MS: Final = 1000
+USUAL_BLOCK_PAUSE: Final = float("1")
+"""The same for the pause after a block that raises."""
+_QUICK_ATTEMPTS: Final = 10
+_LONGEST_USUAL_MS: Final = 60_000
 _WARNED_AT: Final = frozenset(3 * 10**power for power in range(9))
 """The numbers of a task's cancelled blocks at which a client warns. A shutdown cancels only one."""
 _COUNTED_MAX: Final = 4096
@@ -30,10 +32,17 @@ _cancelled: Final[WeakKeyDictionary[ClientPort, OrderedDict[Hashable, int]]] = W
 """These numbers for each client's last tasks. A worker may open a new handle for each task."""
 
 
+def backoff_ms(attempt: int) -> int:
+    """The shortest default pause after a failed attempt: none for the first ten, then 2 s, 4 s and so on. A
+    task that always fails would otherwise keep those of lower priority from running."""
+    doublings = min(attempt - _QUICK_ATTEMPTS, _LONGEST_USUAL_MS.bit_length())
+    return min(1000 << doublings, _LONGEST_USUAL_MS) if doublings > 0 else 0
+
+
 def fail_pause_ms(retry_in: float | None, attempt: int) -> int | None:
-    """The pause after ``Task.fail``. Without one, a task that always fails would block its queue."""
+    """The pause after ``Task.fail``."""
     if retry_in is USUAL_PAUSE:
-        return 0 if attempt <= _IMMEDIATE_RETRIES else _LATER_PAUSE_MS
+        return backoff_ms(attempt)
     return None if retry_in is None else to_ms(retry_in, "retry_in")
 
 
@@ -43,13 +52,17 @@ class Pauses(NamedTuple):
     first_ms: int | None
     """None: there is no second attempt."""
     longest_ms: int
-    """0: the pause does not grow."""
+    """0: the pause does not double from the start."""
+    is_usual: bool = False
+    """Whether the worker has chosen no pause."""
 
     def after(self, taken: bytes) -> int | None:
         """The pause after the attempt that this answer grants."""
-        if not self.longest_ms or self.first_ms is None:
-            return self.first_ms
         attempt: int = TASK.unpack_from(taken)[2]
+        if self.first_ms is None:
+            return None
+        if not self.longest_ms:
+            return max(self.first_ms, backoff_ms(attempt)) if self.is_usual else self.first_ms
         return min(self.first_ms << min(attempt - 1, self.longest_ms.bit_length()), self.longest_ms)
 
 
@@ -57,7 +70,7 @@ def pauses(retry_in: float | None, retry_max: float | None) -> Pauses:
     """Checks a worker's arguments."""
     first_ms = None if retry_in is None else to_ms(retry_in, "retry_in")
     if retry_max is None:
-        return Pauses(first_ms, 0)
+        return Pauses(first_ms, 0, is_usual=retry_in is USUAL_BLOCK_PAUSE)
     longest_ms = to_ms(retry_max, "retry_max")
     if not first_ms or longest_ms < first_ms:
         raise ValueError(

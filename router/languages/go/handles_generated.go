@@ -2789,8 +2789,8 @@ func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
 // Fail ends this attempt. The task is tried again after WithRetryIn seconds. It becomes a dead letter if that
 // is [Forever], or if it has no attempts left. Returns false if the worker does not have it any more.
 //
-// By default the first ten retries are immediate. Later ones wait a second, so that the tasks behind it get
-// their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of WithError.
+// By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a minute, so that
+// other tasks get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of WithError.
 //
 // Options: [WithRetryIn] ([Forever]: never), [WithError].
 func (h *Task[V]) Fail(ctx context.Context, options ...Option) (bool, error) {

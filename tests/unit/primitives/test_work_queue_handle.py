@@ -361,6 +361,30 @@ async def test_pauses_double_up_to_the_longest(pair: Pair) -> None:
             pair.queue.work(retry_in=first, retry_max=10)
 
 
+@pytest.mark.parametrize(
+    ("way", "first", "later"),
+    [
+        ("block", 1, (2, 4, 8, 16, 32, 60, 60)),
+        ("fail", 0, (2, 4, 8, 16, 32, 60, 60)),
+        ("explicit", 1, (1, 1, 1)),
+    ],
+)
+async def test_only_the_default_pause_grows_after_the_tenth_attempt(pair: Pair, way, first, later) -> None:
+    await pair.queue.submit("bad")
+    for pause in (*10 * [first], *later):
+        task = await (pair.queue.take(retry_in=1.0) if way == "explicit" else pair.queue.take())
+        with pytest.raises(KeyError):
+            async with task:
+                if way == "fail":
+                    await task.fail()
+                raise KeyError
+        if pause:
+            pair.pass_time(pause - 0.5)
+            assert (await pair.queue.stats()).delayed == 1
+            pair.pass_time(0.5)
+        assert (await pair.queue.stats()).ready == 1
+
+
 async def test_a_dead_letter_keeps_its_last_error_until_it_is_retried(pair: Pair) -> None:
     first, *_ = await pair.queue.submit_many(range(103))
     with pytest.raises(ExceptionGroup):

@@ -59,7 +59,7 @@ from quorate.ops.commands.data.typed import Commands, Option, declare_size, usag
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
-from quorate.primitives.types.work_queue.handle_failures import pauses
+from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, pauses
 from quorate.router.client.client import Client
 
 _ATTEMPTS: Final = Option(
@@ -111,7 +111,7 @@ def run(
     name: str,
     /,
     *command: CommandLine,
-    retry_in: Seconds = 1.0,
+    retry_in: Seconds = USUAL_BLOCK_PAUSE,
     retry_max: Seconds | None = None,
     session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S,
@@ -135,7 +135,8 @@ def run(
     Parameters
     ----------
     retry_in
-        Time until the task is tried again if COMMAND fails.
+        Time until the task is tried again if COMMAND fails. Without this option, it doubles after the tenth
+        attempt, up to a minute.
     retry_max
         Double that time with each attempt, up to this one.
     session_timeout

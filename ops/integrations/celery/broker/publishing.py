@@ -27,6 +27,7 @@ from quorate.ops.integrations.outages import TRANSIENT
 from quorate.ops.integrations.parts import Owner, Parts
 from quorate.primitives.errors import Overloaded, QuorateError, TooLarge
 from quorate.primitives.handles.steps import step
+from quorate.primitives.types.work_queue.handle_failures import backoff_ms
 from quorate.router.blocking.handles_generated import Client
 
 LOCAL_SECONDS: Final = 300.0
@@ -90,8 +91,9 @@ class Publisher:
             self._topology.log(exchange).append(log_entry(envelope, value), timeout=timeout)
 
     def move_to_end(self, delivery: SharedDelivery, timeout: float) -> bool:
-        """Puts a Celery task behind the others of its priority, in one transaction. The task must not be in
-        parts. Returns False if the consumer still has the message. After an error, it may have moved."""
+        """Puts a Celery task behind the others of its priority, in one transaction. After ten deliveries
+        it also waits, so that lower priorities get their turn. The task must not be in parts. Returns False
+        if the consumer still has the message. After an error, it may have moved."""
         message, queue = unseal(delivery.value), self._topology.queue_of(delivery.queue)
         if not task_fields(message):
             return False
@@ -103,7 +105,9 @@ class Publisher:
             found = self._client.admin("primitive-info", self._topology.name_of(queue), timeout=timeout)
             if found is None or found["settings"]["attempts"]:  # Its attempts would count from 1 again.
                 return False
-            submit = step(delivery.queue.submit, {**delivery.value, REDELIVERED: True}, **options)
+            deliveries = delivery.earlier_deliveries
+            options["delay"] = max(options["delay"], backoff_ms(deliveries) / 1000)
+            submit = step(delivery.queue.submit, {**delivery.value, REDELIVERED: deliveries}, **options)
             _, number = self._client.transact(step(delivery.task.complete), submit, timeout=timeout)
         except QuorateError as error:
             if isinstance(error, TRANSIENT) and not isinstance(error, Overloaded):

@@ -17,6 +17,7 @@ from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import TRANSIENT, persist
 from quorate.ops.integrations.parts import Parts
 from quorate.primitives.errors import ClientClosed, Deleted, QuorateError, SessionLost
+from quorate.primitives.types.work_queue.handle_failures import backoff_ms
 from quorate.router.blocking.handles_generated import Client, Task, WorkQueue
 from quorate.router.blocking.waits import reached
 
@@ -26,7 +27,8 @@ BATCH_MAX: Final = 100
 TURNS_MAX: Final = 3
 """A Celery task that was delivered this often goes to the end of its queue."""
 REDELIVERED: Final = "redelivered"
-"""A field in the value of such a task, whose attempts count from 1 again. Older releases ignore it."""
+"""A field in the value of such a task, whose attempts count from 1 again: how often it was delivered before.
+Release 1.1 writes True, and older ones ignore it."""
 
 _late: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
 """The last tasks that this process has acknowledged after losing them: each with its queue, number
@@ -155,6 +157,12 @@ class SharedDelivery:
         return self.task.attempt > 1 or REDELIVERED in self.value
 
     @property
+    def earlier_deliveries(self) -> int:
+        """How often consumers had it before, also under other ids."""
+        before = self.value.get(REDELIVERED)
+        return self.task.attempt - 1 + (before if isinstance(before, int) else 0)
+
+    @property
     def has_had_its_turns(self) -> bool:
         """Whether it keeps returning to the head of its queue, and no limit of attempts will end that."""
         return self.task.attempt > TURNS_MAX and not self.outcomes.has_dead_letters
@@ -185,8 +193,8 @@ class SharedDelivery:
         self.outcomes.fail(self.task, None)
 
     def requeue(self) -> None:
-        """Returns it to its place, marked as redelivered."""
-        self.outcomes.fail(self.task, 0.0)
+        """Returns it to its place, marked as redelivered. After ten attempts, it first waits for a while."""
+        self.outcomes.fail(self.task, backoff_ms(self.task.attempt) / 1000)
 
     def abandon(self) -> None:
         """Returns it because its channel closes. Only a counted attempt marks it as redelivered, but restarts
@@ -194,7 +202,7 @@ class SharedDelivery:
         if self.outcomes.has_dead_letters:
             self.outcomes.release(self.task)
         else:
-            self.requeue()
+            self.outcomes.fail(self.task, 0.0)
 
 
 class Prefetcher:

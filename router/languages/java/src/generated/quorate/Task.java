@@ -74,9 +74,9 @@ public final class Task<V> extends Held {
      * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
      * worker does not have it any more.
      *
-     * <p>By default the first ten retries are immediate. Later ones wait a second, so that the tasks
-     * behind it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
-     * <code>error</code>.
+     * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
+     * minute, so that other tasks get their turn. From feature level 13 on, a dead letter keeps the first
+     * 500 bytes of <code>error</code>.
      *
      * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
      */
@@ -136,9 +136,9 @@ public final class Task<V> extends Held {
          * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
          * worker does not have it any more.
          *
-         * <p>By default the first ten retries are immediate. Later ones wait a second, so that the tasks
-         * behind it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
-         * <code>error</code>.
+         * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
+         * minute, so that other tasks get their turn. From feature level 13 on, a dead letter keeps the first
+         * 500 bytes of <code>error</code>.
          *
          * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */
@@ -200,9 +200,9 @@ public final class Task<V> extends Held {
          * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
          * worker does not have it any more.
          *
-         * <p>By default the first ten retries are immediate. Later ones wait a second, so that the tasks
-         * behind it get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
-         * <code>error</code>.
+         * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
+         * minute, so that other tasks get their turn. From feature level 13 on, a dead letter keeps the first
+         * 500 bytes of <code>error</code>.
          *
          * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */
