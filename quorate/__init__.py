@@ -86,17 +86,19 @@ _UNAVAILABLE: Final = () if _server.CAN_RUN_NODES else _OF_NODES if _server.HAS_
 __all__ = [name for name, module in _WHERE.items() if module not in _UNAVAILABLE]
 
 
-def __getattr__(name: str) -> Any:
-    module = _WHERE.get(name)
-    if name in _MODULES:
-        return import_module(f"quorate.{name}")
-    if module is None:
-        raise AttributeError(f"module 'quorate' has no attribute {name!r}")
-    if module in _OF_SERVER:
-        _server.require_server(f"quorate.{name}")
-    value = getattr(import_module(module), name)
-    globals()[name] = value
-    return value
+if not TYPE_CHECKING:  # Type checkers would accept any name.
+
+    def __getattr__(name: str) -> Any:
+        module = _WHERE.get(name)
+        if name in _MODULES:
+            return import_module(f"quorate.{name}")
+        if module is None:
+            raise AttributeError(f"module 'quorate' has no attribute {name!r}")
+        if module in _OF_SERVER:
+            _server.require_server(f"quorate.{name}")
+        value = getattr(import_module(module), name)
+        globals()[name] = value
+        return value
 
 
 def __dir__() -> list[str]:

@@ -29,12 +29,14 @@ _NODES: Final = {
 """Names that are imported when they are first used, so that a client does not load the node."""
 
 
-def __getattr__(name: str) -> Any:
-    if name not in _NODES:
-        raise AttributeError(f"module 'quorate.blocking' has no attribute {name!r}")
-    _server.require_server(f"quorate.blocking.{name}")
-    value = globals()[name] = getattr(_import_module(_NODES[name]), name)
-    return value
+if not TYPE_CHECKING:  # Type checkers would accept any name.
+
+    def __getattr__(name: str) -> Any:
+        if name not in _NODES:
+            raise AttributeError(f"module 'quorate.blocking' has no attribute {name!r}")
+        _server.require_server(f"quorate.blocking.{name}")
+        value = globals()[name] = getattr(_import_module(_NODES[name]), name)
+        return value
 
 
 def __dir__() -> list[str]:

@@ -41,9 +41,8 @@ def call(*command: str | Path, cwd: Path) -> str:
     return done.stdout
 
 
-def build_wheel(place: Path, project: str) -> Path:
-    """Builds the folder ``project`` in a copy of the sources in ``place``. The copy lacks the links in
-    ``quorate/``, as some archives of the repository do."""
+def copy_sources(place: Path) -> None:
+    """The copy lacks the links in ``quorate/``, as some archives of the repository do."""
     unwanted = shutil.ignore_patterns("__pycache__")
     for name in FOLDERS:
         shutil.copytree(ROOT / name, place / name, symlinks=True, ignore=unwanted)
@@ -51,6 +50,11 @@ def build_wheel(place: Path, project: str) -> Path:
         (place / "quorate" / name).unlink()
     for name in ("pyproject.toml", "setup.py", "README.md"):
         shutil.copy(ROOT / name, place)
+
+
+def build_wheel(place: Path, project: str) -> Path:
+    """Builds the folder ``project`` in a copy of the sources in ``place``."""
+    copy_sources(place)
     build = ("-m", "pip", "wheel", "--quiet", "--no-index", "--no-deps", "--no-build-isolation")
     call(sys.executable, *build, "--wheel-dir", place / "dist", place / project, cwd=place)
     (found,) = (place / "dist").glob("*.whl")

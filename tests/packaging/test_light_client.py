@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import re
 import shlex
+import shutil
 import sys
 from pathlib import Path
+from zipfile import ZipFile
 
 import pytest
 
 from quorate.primitives.version import VERSION
 from tests.helpers.devprocess import ROOT
 from tests.packaging.light_client import EXTRAS, check_light_client
-from tests.packaging.outside import CLIENT, build_wheel, call, install, metadata_of, needed_by
+from tests.packaging.outside import CLIENT, build_wheel, call, copy_sources, install, metadata_of, needed_by
 
 pytestmark = pytest.mark.cluster
 BY_BARE_NAME = re.compile(
@@ -33,6 +35,35 @@ def plain(wheel, tmp_path_factory):
 def test_it_is_pure_python_of_the_same_version_and_its_build_leaves_no_files(wheel):
     assert wheel.name == f"quorate_client-{VERSION}-py3-none-any.whl"
     assert {file.name for file in (wheel.parents[1] / CLIENT).iterdir()} == {"pyproject.toml", "setup.py"}
+
+
+def test_its_source_archive_builds_the_same_wheel_and_leaves_no_files(wheel, tmp_path):
+    source = wheel.parents[1]
+    before = set(source.rglob("*"))
+    build = f"from setuptools import build_meta; build_meta.build_sdist({str(tmp_path)!r})"
+    call(sys.executable, "-c", build, cwd=source / CLIENT)
+    assert set(source.rglob("*")) == before
+    options = ("--quiet", "--no-index", "--no-deps", "--no-build-isolation", "--no-cache-dir")
+    call(sys.executable, "-m", "pip", "wheel", *options, *tmp_path.glob("*.tar.gz"), cwd=tmp_path)
+    with ZipFile(wheel) as direct, ZipFile(tmp_path / wheel.name) as indirect:
+        assert sorted(indirect.namelist()) == sorted(direct.namelist())
+
+
+@pytest.mark.long("pythons")
+@pytest.mark.skipif(not shutil.which("uv"), reason="needs uv")
+def test_the_manuals_project_for_uv_changes_between_the_distributions(tmp_path):
+    repository, project = tmp_path / "repository", tmp_path / "shop"
+    copy_sources(repository)
+    call("uv", "build", "--python", sys.executable, "--out-dir", tmp_path, CLIENT, cwd=repository)
+    page = (ROOT / "docs/start/install.md").read_text(encoding="utf-8")
+    (settings,) = re.findall(r"```toml\n(.*?)```", page, re.S)
+    project.mkdir()
+    (project / "pyproject.toml").write_text(settings.replace("PATH-TO-THE-REPOSITORY", str(repository)))
+    commands = re.findall(r"^uv sync[^#\n]*", page, re.M)
+    probe = "import quorate.blocking; print(quorate._server.HAS_SERVER)"
+    for command, has_server in zip(2 * commands, 2 * ["True", "False"], strict=True):
+        call(*command.split(), "--python", sys.executable, cwd=project)
+        assert call(project / ".venv/bin/python", "-c", probe, cwd=project).strip() == has_server
 
 
 def test_it_needs_none_of_the_servers_packages_and_has_no_command_or_pytest_plugin(wheel):

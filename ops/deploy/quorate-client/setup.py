@@ -1,20 +1,26 @@
 """Builds ``quorate-client``: Quorate's clients and task queue back ends, in pure Python, without the server.
 
-It takes the sources and the versions of the dependencies from the repository around this folder.
+It takes the sources and the versions of the dependencies from the repository around this folder. A source
+archive, from which ``uv build`` makes the wheel, has its own copy of them.
 """
 
 from __future__ import annotations
 
+import os
 import re
 import runpy
+import shutil
 import tomllib
+from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
 from setuptools import find_packages, setup
+from setuptools.command.sdist import sdist
 
-ROOT: Final = Path("../../..")
+COPY: Final = Path("repository")
+ROOT: Final = COPY if COPY.is_dir() else Path("../../..")
 """Relative, as setuptools demands. It runs this file in its folder."""
 PACKAGES: Final = ("primitives", "primitives.*", "router", "router.*", "ops", "ops.integrations*")
 DEPENDENCIES: Final = {
@@ -27,7 +33,20 @@ DEPENDENCIES: Final = {
     "typing-extensions",
     "xxhash",
 }
+WINDOWS: Final = "Operating System :: Microsoft :: Windows"
 EXTRAS: Final = ("apscheduler", "celery", "django", "telemetry")
+
+
+class SourceArchive(sdist):  # type: ignore[misc]  # setuptools has no types.
+    """Puts the repository's files into the archive. setuptools would copy them beside it."""
+
+    def make_release_tree(self, base_dir: str | os.PathLike[str], files: Iterable[str]) -> None:
+        super().make_release_tree(base_dir, ["pyproject.toml", "setup.py"])
+        for file in [ROOT / "pyproject.toml", *map(Path, files)]:
+            if file.is_relative_to(ROOT):
+                target = Path(base_dir, COPY, file.relative_to(ROOT))
+                target.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(file, target)
 
 
 def main() -> None:
@@ -42,7 +61,7 @@ def main() -> None:
             version=runpy.run_path(str(ROOT / "primitives/version.py"))["VERSION"],
             description="The Python clients of Quorate, a coordination service, without its server.",
             python_requires=complete["requires-python"],
-            classifiers=[one for one in complete["classifiers"] if "Pytest" not in one],
+            classifiers=[*(one for one in complete["classifiers"] if "Pytest" not in one), WINDOWS],
             install_requires=[
                 one for one in complete["dependencies"] if re.split(r"[^\w-]", one)[0] in DEPENDENCIES
             ],
@@ -55,6 +74,7 @@ def main() -> None:
             packages=list(folders),
             package_dir={name: str(ROOT / folder) for name, folder in folders.items()},
             package_data={"quorate": ["py.typed"]},
+            cmdclass={"sdist": SourceArchive},
             options={"build": {"build_base": scratch}, "egg_info": {"egg_base": scratch}},
         )
 

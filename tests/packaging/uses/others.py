@@ -90,3 +90,8 @@ async def checking_a_program(running: quorate.testing.Cluster, node: quorate.tes
 
 async def in_a_thread() -> None:
     assert_type(await quorate.run_in_thread(len, "text", on_cancel=print), int)
+
+
+def misspelling() -> None:
+    _ = quorate.Lokc  # type: ignore[attr-defined]
+    _ = quorate.blocking.Lokc  # type: ignore[attr-defined]
