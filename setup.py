@@ -55,7 +55,7 @@ INTERPRETED = {
     "quorate/primitives/handles/values.py": "it is for type checkers",
     "quorate/primitives/types/kv/handle_entry.py": "mypyc cannot build a generic dataclass",
     "quorate/primitives/public.py": "it runs once for each class",
-    "quorate/router/__init__.py": "it checks the system on which it is imported",
+    "quorate/router/clocks.py": "it only chooses the system's functions",
     "quorate/router/blocking": "its time goes into threads, not into computing",
     "quorate/router/client/openers.py": "interpreted clients derive from it",
     "quorate/router/client/openers_generated.py": "interpreted clients derive from it",

@@ -24,7 +24,8 @@ SESSION_S = 3.0
 
 with quorate.blocking.connect(URL) as check:  # Closed, with its thread, before gunicorn forks.
     check.reach(timeout=10)  # With a wrong URL, the application does not start, and says why.
-client = quorate.blocking.connect(URL, session_timeout=SESSION_S)  # Connects with its first call.
+# It connects with its first call. In an outage, its calls raise TimeoutError instead of hanging the worker.
+client = quorate.blocking.connect(URL, session_timeout=SESSION_S, call_timeout=5)
 lock = client.lock("report")
 progress = client.value("report progress")
 app = Flask(__name__)
@@ -34,14 +35,14 @@ app = Flask(__name__)
 def make_report() -> tuple[dict[str, Any], int]:
     """Makes the report, unless another request is making it."""
     pages = request.args.get("pages", 20, type=int)
-    grant = lock.try_acquire(timeout=5)
+    grant = lock.try_acquire()
     if grant is None:
-        return {"error": "the report is being made", "progress": progress.get(timeout=5)}, 409
+        return {"error": "the report is being made", "progress": progress.get()}, 409
     with grant:
         for page in range(1, pages + 1):
             if grant.lost:  # Nothing interrupts a thread, so a long block has to look.
                 break  # Leaving the block raises SessionLost.
-            progress.set({"worker": os.getpid(), "page": page, "pages": pages}, timeout=5)
+            progress.set({"worker": os.getpid(), "page": page, "pages": pages})
             time.sleep(0.1)  # the work
     return {"worker": os.getpid(), "pages": pages}, 200
 

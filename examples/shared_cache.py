@@ -17,7 +17,7 @@ from functools import wraps
 import quorate.blocking
 
 URL = os.environ.get("QUORATE_URL", "quorate://127.0.0.1:7400")
-client = quorate.blocking.connect(URL)  # Connects with its first call.
+client = quorate.blocking.connect(URL, call_timeout=5)  # Connects with its first call.
 
 
 def shared(ttl: float) -> Callable[[Callable[[str], str]], Callable[[str], str]]:

@@ -7,11 +7,6 @@
 - ``shardmap.py``, ``slots.py``, ``ring.py``: which group and which nodes have a key
 - ``addresses.py``: cluster URLs and other addresses; ``tokens.py``: the credentials of users
 - ``lines.py``: lines on standard output and standard error, from nodes and commands
+- ``clocks.py``: the clocks of leases and timeouts on each system
 - ``extras.py``: how to add an optional dependency
 """
-
-import sys
-import time
-
-if sys.platform == "win32" or not hasattr(time, "CLOCK_MONOTONIC"):
-    raise ImportError("Quorate does not run on Windows: run this program in WSL 2, or in a Linux container")

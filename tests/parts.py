@@ -45,6 +45,7 @@ LONG: Final = (
     "languages",
     "gate",
     "pythons",
+    "windows",
 )
 """The parts that ``make test-long`` runs; docs/develop/testing.md says what each has."""
 DURATIONS: Final = Path(__file__).with_name("durations.json")

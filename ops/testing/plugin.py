@@ -36,7 +36,7 @@ _PLAIN: Final = pytest.StashKey[set[str]]()
 def quorate_cluster() -> Iterator[Cluster]:
     """A cluster of three nodes, a quorate.testing.Cluster. It serves all tests of the session, or of an xdist
     worker. Nodes that a test stops, freezes or cuts off are back for the next one."""
-    from quorate.ops.testing.cluster import cluster
+    from quorate.testing import cluster
 
     with cluster() as running:
         yield running

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Sequence
+from selectors import EVENT_READ
 from typing import Any, Final
 
 import trio
@@ -107,9 +108,9 @@ class _PausablePoller(SystemPoller):
         """The callbacks of all sockets while paused."""
         super().__init__()
 
-    def watch(self, fd: int, arrived: Callable[[], None]) -> None:
+    def watch(self, fd: int, arrived: Callable[[], None], /, events: int = EVENT_READ) -> None:
         if self._paused is None:
-            super().watch(fd, arrived)
+            super().watch(fd, arrived, events)
         else:
             self._paused[fd] = arrived
 
@@ -121,7 +122,7 @@ class _PausablePoller(SystemPoller):
 
     def pause(self) -> None:
         """Stops reporting sockets."""
-        paused = {fd: arrived for fd, arrived in self._watching.items() if fd != self.door}
+        paused = {fd: arrived for fd, arrived in self._watching.items() if fd != self.wakeup_read_fd}
         for fd in paused:
             super().forget(fd)
         self._paused = paused

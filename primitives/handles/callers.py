@@ -64,6 +64,8 @@ CALLER: Final[LoopVar[object]] = LoopVar("quorate caller")
 """The thread for which a task of a blocking client makes a call. None: the task calls for itself."""
 GIVE_UP: Final[LoopVar[Callable[[], object]]] = LoopVar("quorate give up")
 """Ends the present call of a blocking client, if its caller does not want to wait for other clients."""
+WAITERS: Final[LoopVar[set[Any]]] = LoopVar("quorate waiters")
+"""The blocking calls that wait for the present task, and that ``call_timeout`` ends if its requests hang."""
 
 
 def would_wait() -> None:

@@ -377,6 +377,18 @@ class Held(Taking):
         finally:
             self._release_lease()
 
+    async def _end_block_without_task(self, on_loss: Cancellable) -> None:
+        """Like ``__aexit__``, for a block that no task has entered, and that ends without an error or a loss.
+        ``on_loss`` ends the wait with the lease, since the cluster then releases the grant anyway."""
+        if self._guard is not None:
+            self._guard.stop()
+        self._guard = self._scope = None
+        try:
+            with self._lease.guard(on_loss):
+                await self.release()
+        finally:
+            self._release_lease()
+
     def __repr__(self) -> str:
         return f"<grant {self.token} of {self._called!r}, {self.state}>"
 

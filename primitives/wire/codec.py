@@ -50,6 +50,8 @@ _ENVELOPE_LEVELS_MAX: Final = ENVELOPE_DEPTH_MAX + 1
 
 ERROR_CHARS_MAX: Final = 200
 """The number of characters kept from cbor2's error message, which may quote the whole input."""
+_MALFORMED: Final = (CBORDecodeError, ValueError, TypeError, OverflowError, TooLarge)
+"""The errors of decoding and checking malformed data."""
 
 _KNOWN_TAGS: Final = (
     0,
@@ -250,40 +252,57 @@ def unpack(data: bytes) -> list[Any]:
 
 
 def _decode(data: bytes, tags: dict[int, Any], depth: int, indefinite: bool = False) -> Any:
-    """Decodes the only item in ``data``. Raises ValueError for anything else.
+    """Decodes the only item in ``data``. Raises ValueError for anything else."""
+    try:
+        item, is_all = _parse(data, tags, depth, indefinite)
+    except _MALFORMED as error:
+        _raise_unless_repeated(error, _parse, data, tags, depth, indefinite)
+        text = str(error)[:ERROR_CHARS_MAX]
+        raise ValueError(f"not the CBOR expected: {text}") from error
+    if not is_all:
+        raise ValueError("bytes behind the CBOR")
+    return item
+
+
+def _raise_unless_repeated(error: BaseException, step: Any, *arguments: Any) -> None:
+    """Raises the ``error`` of ``step`` if that succeeds the second time. Malformed data always fail, so a
+    signal's handler has raised it. cbor2 wraps such errors in its own."""
+    try:
+        step(*arguments)
+    except _MALFORMED:
+        return
+    while isinstance(error, CBORDecodeError) and error.__cause__ is not None:
+        error = error.__cause__
+    raise error
+
+
+def _parse(data: bytes, tags: dict[int, Any], depth: int, indefinite: bool) -> tuple[Any, bool]:
+    """Returns the first item in ``data``, and whether it has used all of them.
 
     cbor2's ``loads`` does not report trailing bytes. So a sentinel is appended and both are decoded as a
     pair: the second item is the sentinel only if the first one used all the data. If the data themselves
     contain the sentinel, the slower stream decoder reports where the item ends.
     """
-    try:
-        if _MARK not in data:
-            item, mark = loads(
-                b"\x82" + data + _MARK_ITEM,
-                tag_hook=_refuse,
-                semantic_decoders=tags,
-                max_depth=depth,
-                allow_indefinite=indefinite,
-                allow_duplicate_keys=False,
-            )
-            if mark == _MARK:
-                return item
-        else:
-            stream = BytesIO(data)
-            item = CBORDecoder(
-                stream,
-                tag_hook=_refuse,
-                semantic_decoders=tags,
-                max_depth=depth - 1,
-                allow_indefinite=indefinite,
-                allow_duplicate_keys=False,
-            ).decode()
-            if stream.tell() == len(data):
-                return item
-    except (CBORDecodeError, ValueError, TypeError, OverflowError) as error:
-        text = str(error)[:ERROR_CHARS_MAX]
-        raise ValueError(f"not the CBOR expected: {text}") from error
-    raise ValueError("bytes behind the CBOR")
+    if _MARK not in data:
+        item, mark = loads(
+            b"\x82" + data + _MARK_ITEM,
+            tag_hook=_refuse,
+            semantic_decoders=tags,
+            max_depth=depth,
+            allow_indefinite=indefinite,
+            allow_duplicate_keys=False,
+        )
+        return item, mark == _MARK
+    stream = BytesIO(data)
+    item = CBORDecoder(
+        stream,
+        tag_hook=_refuse,
+        semantic_decoders=tags,
+        max_depth=depth - 1,
+        allow_indefinite=indefinite,
+        allow_duplicate_keys=False,
+    ).decode()
+    return item, stream.tell() == len(data)
 
 
 def _check_envelope(item: Any) -> None:
@@ -449,6 +468,7 @@ def decode_value(data: bytes) -> Value:
         try:
             _check_value(value, ())
         except (TypeError, TooLarge) as error:
+            _raise_unless_repeated(error, _check_value, value, ())
             raise ValueError(str(error)) from error
     return value
 
@@ -486,6 +506,7 @@ def read_value(data: bytes) -> Value:
     try:
         return decode_value(data)
     except ValueError as error:
+        _raise_unless_repeated(error, decode_value, data)
         return Unreadable("the value", data, str(error))
 
 
@@ -696,6 +717,7 @@ def read_key(data: bytes) -> Any:
     try:
         return decode_key(data)
     except ValueError as error:
+        _raise_unless_repeated(error, decode_key, data)
         return Unreadable("the key", data, str(error))
 
 

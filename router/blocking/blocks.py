@@ -4,14 +4,14 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import AsyncGenerator, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, suppress
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from typing import Any, Final, Self
 
 import trio
 
 from quorate.primitives.errors import ClientClosed, QuorateError
-from quorate.primitives.handles.callers import CALLER, GIVE_UP, would_wait
+from quorate.primitives.handles.callers import CALLER, GIVE_UP, WAITERS, would_wait
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.calls import CLOSED
 from quorate.router.blocking.client_thread import ClientThread
@@ -175,6 +175,8 @@ class Feed:
         """The call that granted the last item, unless items may wait."""
         self._waiting = 0
         """The number of threads that wait for an item."""
+        self._waiters: Final[set[Any]] = set()
+        """Those of their calls that ``call_timeout`` limits."""
         self._asking = trio.CancelScope()
         """Ends the wait for an item that no thread wants any more."""
         self._scope: Final = trio.CancelScope()
@@ -195,11 +197,23 @@ class Feed:
 
     async def start(self) -> Self:
         """Begins to take items. Raises what entering the source raises."""
-        await self._thread.start_task(self._run)
+        with self._waited_for():
+            await self._thread.start_task(self._run)
         return self
+
+    @contextmanager
+    def _waited_for(self) -> Iterator[None]:
+        """Lets ``call_timeout`` end the present call if the requests of the feed hang."""
+        calls = set(WAITERS.get() or ())
+        self._waiters.update(calls)
+        try:
+            yield
+        finally:
+            self._waiters.difference_update(calls)
 
     async def _run(self, *, task_status: trio.TaskStatus[None]) -> None:
         DELIVERY.set(None)
+        WAITERS.set(self._waiters)
         if self.in_work is not None:
             CALLER.set(self)  # It asks for all threads, not for the one that has started it.
         if GIVE_UP.get() is not None:
@@ -303,7 +317,8 @@ class Feed:
                 if self._is_idle:
                     would_wait()
                 self._wanted.set()  # Again for each item that another thread was quicker to take.
-                await self._arrived.wait()
+                with self._waited_for():
+                    await self._arrived.wait()
         finally:
             self._waiting -= 1
             if not self._waiting:

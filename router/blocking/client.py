@@ -7,6 +7,7 @@ from functools import partial
 
 from quorate.primitives.errors import ClusterMismatch
 from quorate.router.addresses import VARIABLE, parse_url
+from quorate.router.blocking.call_timeout import check_call_timeout
 from quorate.router.blocking.client_thread import Attach
 from quorate.router.blocking.guards import check_uwsgi
 from quorate.router.blocking.handles_generated import Client
@@ -26,11 +27,13 @@ def connect(
     plaintext_token: bool = False,
     tracing: float | None = None,
     quota_reserve: bool = False,
+    call_timeout: float | None = None,
 ) -> Client:
     """Returns a client that all threads of a program can share.
 
-    The arguments are those of :func:`quorate.connect`. The client connects at its first call, so a module can
-    make it while it is imported. A forked process connects anew, with a session of its own.
+    The arguments are those of :func:`quorate.connect`, and ``call_timeout``. The client connects at its first
+    call, so a module can make it while it is imported. A forked process connects anew, with a session of its
+    own.
 
     ``with quorate.blocking.connect() as client:`` closes the client at the end of the block, and so does
     :meth:`Client.close`. Otherwise it is closed when the program exits, after its ``atexit`` handlers, or
@@ -39,6 +42,12 @@ def connect(
     ``timeout=`` limits a whole call, with all its round trips. With 0, the call raises TimeoutError instead
     of waiting for another client, and the cluster has 2 seconds to answer. The timeout of an iterator
     limits each wait for an item, and the iterator stays usable after it.
+
+    ``call_timeout`` applies to each call without ``timeout=``. The call raises TimeoutError if the cluster
+    leaves one of its requests unanswered for that many seconds. An ``acquire``, a ``take`` or a watch still
+    waits for other clients as long as its groups answer, and notices an outage within twice that time. It
+    does not apply to a submitted ``each``, or to the end of a ``with`` block, which waits at most until its
+    lease ends. Choose a few seconds, so that calls outlast an election.
 
     A call that acquires something leaves nothing behind if a signal handler raises in it, as Celery's soft
     time limit does, or if another thread closes the client. A handler that raises as a ``with lock:`` block
@@ -71,14 +80,14 @@ def connect(
     )
     attach()  # Raises ValueError now, not at the first call.
     space = parse_url(where or "").namespace if namespace is None else namespace
-    return client_of(attach, space)
+    return client_of(attach, space, call_timeout)
 
 
-def client_of(attach: Attach, namespace: str = "") -> Client:
+def client_of(attach: Attach, namespace: str = "", call_timeout: float | None = None) -> Client:
     """Returns a client whose sessions begin with ``attach``. That is called once in each process that uses
     the client. Raises RuntimeError if the client's thread would stand still."""
     check_uwsgi()
-    return Client(Sessions(attach, namespace))
+    return Client(Sessions(attach, namespace, call_timeout=check_call_timeout(call_timeout)))
 
 
 def end_with(client: Client, error: Exception) -> None:

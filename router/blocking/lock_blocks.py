@@ -84,11 +84,4 @@ class _LockBlock(Block):
         self._late = None
         self._leaving.set()
         self._over.set()
-        grant._guard.stop()
-        grant._guard = grant._scope = None
-        try:
-            # The wait ends with the lease, since the cluster then releases the lock anyway.
-            with grant._lease.guard(_OnLoss(partial(stepper.interrupt, stepper.current))):
-                await grant.release()
-        finally:
-            grant._release_lease()
+        await grant._end_block_without_task(_OnLoss(partial(stepper.interrupt, stepper.current)))

@@ -19,8 +19,8 @@ import anyio
 
 from quorate.primitives.runtime.exiting import after_exit_handlers
 from quorate.primitives.wire.codec import encode_given
-from quorate.router.blocking.waits import steady_seconds
 from quorate.router.client.driver import leave_to_parent
+from quorate.router.clocks import steady_seconds
 
 EXIT_SECONDS: Final = 3.0
 """How long the exit of the interpreter waits for sessions to end. That takes another second at most."""

@@ -12,8 +12,10 @@ from quorate.router.blocking.processes import notice_fork, renew_after_forks
 class Sessions:
     """The sessions of a blocking client: one in each process that uses it."""
 
-    def __init__(self, attach: Attach, namespace: str, *, runs_node: bool = False) -> None:
-        self._new_thread: Final = partial(ClientThread, attach, namespace, runs_node)
+    def __init__(
+        self, attach: Attach, namespace: str, *, runs_node: bool = False, call_timeout: float | None = None
+    ) -> None:
+        self._new_thread: Final = partial(ClientThread, attach, namespace, runs_node, call_timeout)
         self.namespace: Final = namespace
         self._thread = self._new_thread()
         renew_after_forks(self)

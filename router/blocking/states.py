@@ -16,7 +16,8 @@ taken, and withdraws them if it is given up.
 Each event is a table from the old state to the new one; it cannot happen in a state that the table lacks.
 ``call.fate = TAKE[call.fate]`` is atomic without a lock, which a signal's handler could not share: Python
 changes threads and runs handlers only where a function is called or a loop begins again. That is why states
-are strings. Hashing an ``Enum`` calls a function.
+are strings. Hashing an ``Enum`` calls a function. This relies on the GIL, so free-threaded builds of Python
+are not supported.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from quorate.primitives.wire.codec import Key
 from quorate.router.blocking.calls import Call, check_timeout
 from quorate.router.blocking.order import ALONE, READ, Turn, turn_across_groups, turn_of
 from quorate.router.blocking.remote import Remote, run_here
-from quorate.router.blocking.waits import steady_seconds
+from quorate.router.clocks import steady_seconds
 
 P = ParamSpec("P")
 A = TypeVar("A")

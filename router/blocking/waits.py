@@ -14,6 +14,7 @@ import trio
 
 from quorate.primitives.runtime.checks import check_futures, works
 from quorate.primitives.runtime.interrupting import is_interrupted_in_future, place_in_future
+from quorate.router.clocks import steady_seconds
 
 _SECONDS: Final = 1.0
 """The longest time without a look for interrupts."""
@@ -27,11 +28,6 @@ class _Thread(threading.local):
 
 
 this_thread: Final = _Thread()
-
-
-def steady_seconds() -> float:
-    """Like ``time.monotonic``, which test tools such as freezegun replace for all threads."""
-    return time.clock_gettime(time.CLOCK_MONOTONIC)
 
 
 class SteadyClock(trio.abc.Clock):

@@ -7,13 +7,14 @@ from types import TracebackType
 from typing import Any, Final
 
 from quorate.primitives.errors import ClientClosed
-from quorate.primitives.handles.callers import would_wait
+from quorate.primitives.handles.callers import WAITERS, would_wait
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.wire.position import Position
 from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.streams import SessionWatch
+from quorate.router.slots import slot_of_name
 
 _BATCH_MAX: Final = 64
 """After this many events in a row, other tasks get a turn."""
@@ -23,7 +24,17 @@ _BATCH_MAX: Final = 64
 class ClientWatch:
     """Implements ``quorate.primitives.handles.watch.WatchPort``."""
 
-    __slots__ = ("_batch", "_closed", "_driver", "_options", "_ref", "_sleeper", "_thread", "_watch")
+    __slots__ = (
+        "_batch",
+        "_closed",
+        "_driver",
+        "_options",
+        "_ref",
+        "_sleeper",
+        "_thread",
+        "_watch",
+        "waiters",
+    )
 
     def __init__(self, driver: ClientDriver, ref: Reference, **options: Any) -> None:
         """``options`` are those of ``ClientPort.watch``."""
@@ -35,6 +46,15 @@ class ClientWatch:
         self._batch = 0
         self._closed = False
         self._thread: Final = get_ident()
+        self.waiters: set[Any] | None = None
+        """While a task waits for the watch: the blocking calls that wait for that task."""
+
+    def slots(self) -> list[int]:
+        """The slots whose groups it needs; none until it has begun."""
+        watch, shard_map = self._watch, self._driver.core.shard_map
+        if watch is None or shard_map is None or not watch.is_live:
+            return []
+        return [stream.slot for stream in watch.streams] or [slot_of_name(shard_map.salt, *watch.name)]
 
     @property
     def existed(self) -> bool:
@@ -119,7 +139,11 @@ class ClientWatch:
             raise RuntimeError(
                 "another task waits for this watch's events, which are for one task: call watch() for each"
             )
-        await self._sleeper.sleep()
+        self.waiters = WAITERS.get()
+        try:
+            await self._sleeper.sleep()
+        finally:
+            self.waiters = None
 
     def wake(self) -> None:
         """Wakes the task that waits for events."""

@@ -18,6 +18,14 @@ import anyio.to_thread
 from quorate.primitives.runtime.frames import running_trio
 
 
+def _error(number: int) -> OSError:
+    """The error of a socket. On Windows, ``os.strerror`` does not know their numbers."""
+    if sys.platform == "win32":
+        texts = {errno.ECONNREFUSED: "Connection refused", errno.ETIMEDOUT: "Connection timed out"}
+        return OSError(number, texts.get(number) or errno.errorcode.get(number, str(number)))
+    return OSError(number, os.strerror(number))
+
+
 def plain_reason(error: OSError) -> str:
     """The text of ``error`` without its number, to follow an address and a colon."""
     text = error.strerror or str(error) or type(error).__name__
@@ -30,7 +38,7 @@ SILENCE_S: Final = 40
 """A connection ends after this long without an acknowledgement from the other host."""
 NO_ANSWER: Final = "no answer (the host is down, or a firewall drops the packets)"
 NO_RESOLVER: Final = "the name server does not answer"
-REFUSED: Final = plain_reason(OSError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED)))
+REFUSED: Final = plain_reason(_error(errno.ECONNREFUSED))
 _IDLE_S: Final = 20
 _PROBES: Final = 4
 _STAGGER_S: Final = 0.25
@@ -156,7 +164,7 @@ async def _connect(target: Any) -> socket.socket:
             await anyio.wait_writable(connecting)
             number = connecting.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if number:
-            raise OSError(number, os.strerror(number))
+            raise _error(number)
         return connecting
     except BaseException:
         connecting.close()

@@ -131,6 +131,7 @@ class Call:
         "token",
         "trace",
         "type",
+        "waiters",
         "withdrawal",
         "withdraws",
     )
@@ -224,6 +225,8 @@ class Call:
         # The caller, and what it gets.
         self.token: Any = None
         """The task that waits for this call. Only the driver, which does the session's I/O, uses it."""
+        self.waiters: Any = None
+        """The blocking calls that wait for this one, if the client has a ``call_timeout``."""
         self.trace: Trace | None = None
         """The call's span, if the client traces it."""
         self.done = False

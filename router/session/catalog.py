@@ -8,6 +8,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.records import SessionOp, Type
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
 from quorate.router.session.dispatcher import Dispatcher
@@ -84,6 +85,13 @@ class CatalogRequests:
         args = [namespace, prefix, after, PAGE_NAMES, type]
         call = self._made(CallKind.QUERY, CatalogOp.LIST, args, token)
         call.slot, call.group = GROUP_SLOT, group
+        return self._dispatcher.start(now_ms, call)
+
+    def probe(self, now_ms: int, slot: int) -> Call:
+        """Starts a query that only a leader of the slot's group answers, and only with a quorum. It asks for
+        an id that no primitive has, which every user may do."""
+        call = self._made(CallKind.QUERY, CatalogOp.LOOKUP_ID, [INT_MAX], None)
+        call.slot = SlotId(slot)
         return self._dispatcher.start(now_ms, call)
 
     def map(self, now_ms: int, *, token: Any = None) -> Call:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import random
 import signal
+import socket
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -12,12 +14,13 @@ from functools import partial
 from itertools import count
 
 import pytest
+import trio
 
 import quorate.blocking
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, PermissionDenied
-from quorate.router.blocking import client_thread, direct, spare
+from quorate.router.blocking import client_thread, direct, read_connection
 from quorate.router.wire.connection import CAPABILITIES
 from tests.blocking.test_processes import finish, start
 from tests.helpers.checker_story import UNKNOWN, Story
@@ -107,11 +110,52 @@ def test_reads_go_through_the_session_while_a_watch_is_open(client) -> None:
 
 
 def test_a_connection_that_the_node_does_not_know_as_spare_is_closed(client, monkeypatch) -> None:
-    monkeypatch.setattr(spare, "_CAPABILITIES", CAPABILITIES)  # The node then answers like an older one.
+    monkeypatch.setattr(
+        read_connection, "_CAPABILITIES", CAPABILITIES
+    )  # The node then answers like an older one.
     value = client.value("direct older")
     value.set(1)
     assert {value.get() for _ in range(MANY)} == {1}
-    assert (port(client).answered, port(client)._spares, len(port(client)._redials)) == (0, {}, 1)
+    wait_until(lambda: not port(client)._dialling)
+    assert (port(client).answered, port(client)._connections, len(port(client)._redials)) == (0, {}, 1)
+
+
+def test_a_slow_greeting_delays_no_read_and_its_connection_is_kept(client, monkeypatch) -> None:
+    dial, may_open, dials = read_connection.ReadConnection.open, threading.Event(), []
+
+    async def slow_open(self, *arguments):
+        dials.append(threading.current_thread().name)
+        await trio.to_thread.run_sync(may_open.wait, GUARD_S)
+        return await dial(self, *arguments)
+
+    monkeypatch.setattr(read_connection.ReadConnection, "open", slow_open)
+    value = client.value("direct distant")
+    value.set(1)
+    assert {value.get() for _ in range(MANY)} == {1}
+    may_open.set()
+    assert directly(client, value.get) == 1
+    assert dials == ["quorate client"]
+
+
+def test_a_node_that_always_answers_too_late_is_dialled_ever_more_rarely(client, monkeypatch) -> None:
+    monkeypatch.setattr(direct, "PATIENCE_SECONDS", 0)
+    value = client.value("direct too far")
+    value.set(1)
+    wait_until(lambda: value.get() and any(pause >= 2 for _, pause in port(client)._redials.values()))
+    assert not port(client).answered
+
+
+def test_a_connection_that_is_reset_sends_the_read_through_the_session(client) -> None:
+    value = warm(client, "direct reset")
+    (connection,) = port(client)._connections.values()
+    connection._socket.shutdown(socket.SHUT_RDWR)
+    assert value.get() == directly(client, value.get) == 0
+
+
+def test_without_the_gil_no_read_is_direct(node, monkeypatch) -> None:
+    monkeypatch.setattr(sys, "_is_gil_enabled", lambda: False, raising=False)
+    with node.blocking_client() as client:
+        assert (client.value("direct absent").get(), port(client)) == (None, None)
 
 
 def test_closing_ends_a_reading_thread_and_its_connection(client) -> None:
@@ -123,12 +167,16 @@ def test_closing_ends_a_reading_thread_and_its_connection(client) -> None:
         finally:
             client.close()
         assert isinstance(reading.exception(GUARD_S), ClientClosed)
-    assert not port(client)._spares
+    assert not port(client)._connections
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt(), TimeoutError(), BrokenPipeError(32, "")], ids=repr)
 def test_a_handlers_error_reaches_the_program_and_leaves_no_old_answer(node, client, monkeypatch, error):
-    value, wait, waiting = warm(client, "direct interrupted"), spare.Spare._wait, threading.Event()
+    value, wait, waiting = (
+        warm(client, "direct interrupted"),
+        read_connection.ReadConnection._wait,
+        threading.Event(),
+    )
 
     def handler(*_):
         raise error
@@ -139,7 +187,7 @@ def test_a_handlers_error_reaches_the_program_and_leaves_no_old_answer(node, cli
             signal.raise_signal(signal.SIGUSR1)
         wait(self, until)
 
-    monkeypatch.setattr(spare.Spare, "_wait", interrupted_wait)
+    monkeypatch.setattr(read_connection.ReadConnection, "_wait", interrupted_wait)
     previous = signal.signal(signal.SIGUSR1, handler)
     try:
         with pytest.raises(type(error)) as raised:
@@ -184,7 +232,7 @@ reader = threading.Thread(target=read_on, args=("parent", 500))
 reader.start()
 if not (child := os.fork()):
     read_on("child", 200)
-    os._exit(len(inherited._spares))
+    os._exit(len(inherited._connections))
 reader.join()
 print(os.waitpid(child, 0)[1])
 read_on("parent", 10)

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import quorate.blocking
+from tests.blocking.test_processes import finish, start
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -105,3 +106,24 @@ def test_a_task_that_the_clients_end_interrupts_returns_to_its_queue(node, clien
     jobs.submit("job")
     stop(node.url, stop.__name__)
     assert jobs.take(timeout=GUARD_S).complete()
+
+
+def test_a_finalizer_waits_for_no_thread_that_the_exit_has_frozen(node):
+    program = """
+from quorate.router.blocking import processes
+processes.EXIT_SECONDS = 0
+
+def follow():
+    with client.map("frozen at exit").watch() as events:
+        yield
+
+unfinished, is_held = follow(), threading.Event()
+next(unfinished)
+thread = client._sessions.thread
+hold = {"lock": thread._token._lock, "is_held": is_held, "time": time}
+exec("def hold(): lock.acquire(), is_held.set(), time.sleep(1000)", hold)  # It refers to no global of ours.
+thread._stopping = None
+thread.post(hold["hold"])
+is_held.wait()
+"""
+    assert finish(start(node, program)) == ""

@@ -1,4 +1,4 @@
-"""The client beside the rest of a program: the garbage collector, exit handlers, test tools, Windows."""
+"""The client beside the rest of a program: the garbage collector, exit handlers, test tools."""
 
 from __future__ import annotations
 
@@ -150,11 +150,6 @@ quorate.blocking.connect().counter("green").get()
 """,
     )
     assert "RuntimeError: gevent has replaced" in done.stderr.splitlines()[-1]
-
-
-def test_windows_is_refused_by_name(node):
-    done = run(node, "import sys, quorate; sys.platform = 'win32'; quorate.connect")
-    assert "ImportError: Quorate does not run on Windows" in done.stderr
 
 
 @pytest.mark.long("scenarios")

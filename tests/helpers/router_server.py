@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 import anyio
 from anyio.abc import SocketListener, SocketStream
 
-from quorate.router.client.driver import boottime_ms
+from quorate.router.clocks import boottime_ms
 from tests.helpers.router_model import ModelCluster, ModelConnection
 from tests.helpers.waiting import GUARD_S
 

@@ -28,7 +28,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
 from quorate.primitives.wire.records import U64
 from quorate.router.addresses import parse_url, split_address
-from quorate.router.client.driver import boottime_ms
+from quorate.router.clocks import boottime_ms
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
 from quorate.router.session.leases import SlotLease

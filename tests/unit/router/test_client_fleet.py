@@ -13,8 +13,7 @@ import trio
 import quorate
 from quorate.router.client.fleet import MANY_CLIENTS, current_fleet
 from quorate.router.client.timers import Timers
-from quorate.router.links import readers
-from quorate.router.links.poller import SelectorEpoll
+from quorate.router.links.poller import SYSTEM_EPOLL, Readers, SelectorEpoll
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
 
@@ -59,9 +58,9 @@ async def become_sole(driver, counter):
     return count
 
 
-@pytest.mark.parametrize("epoll", [readers.SYSTEM_EPOLL, SelectorEpoll], ids=["system", "portable"])
+@pytest.mark.parametrize("epoll", [SYSTEM_EPOLL, SelectorEpoll], ids=["system", "portable"])
 async def test_clients_are_served_after_older_ones_close(epoll, monkeypatch):
-    monkeypatch.setattr(readers, "SYSTEM_EPOLL", epoll)
+    monkeypatch.setattr("quorate.router.client.fleet.Readers", lambda: Readers(epoll))
     async with serving(ModelCluster()) as server, fleet_at(server.url) as (*older, last):
         fleet, shared = current_fleet(), current_fleet().readers()
         for count, member in enumerate(older, 1):
@@ -135,7 +134,7 @@ async def test_a_client_dials_with_its_own_context_variables():
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 async def test_a_forked_child_leaves_the_parent_its_sockets():
     ours, theirs = trio.socket.socketpair()
-    shared, arrived = readers.Readers(), trio.Event()
+    shared, arrived = Readers(), trio.Event()
     with ours, theirs:
         shared.watch(ours.fileno(), arrived.set)
         child = os.fork()

@@ -19,7 +19,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.registry import TYPES
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX
 from quorate.router.client.client import Client
-from quorate.router.client.driver import boottime_ms
+from quorate.router.clocks import boottime_ms
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
 from tests.helpers.loops import both_loops

@@ -23,8 +23,8 @@ from trio.testing import MockClock
 import quorate
 from quorate.ops.cli import app
 from quorate.ops.commands.cluster.survey import Survey
-from quorate.router.client.driver import boottime_ms
 from quorate.router.client.outages import Outage, Outages, log_outage
+from quorate.router.clocks import boottime_ms
 from quorate.router.links.dialing import NO_ANSWER
 from quorate.router.links.network import open_stream
 from quorate.shards.engine.health.rates import frame

@@ -1,0 +1,147 @@
+"""A second connection to a node, on which the calling thread waits for its own answer. Nodes call it *spare*.
+
+A signal's handler may raise anything in that thread, also an ``OSError``, and the program must get it. So the
+thread waits only in ``poll``, where nothing is caught. An error counts as the socket's only if that is
+broken.
+"""
+
+from __future__ import annotations
+
+import select
+import socket
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from quorate.primitives.errors import PermissionDenied, ProtocolError
+from quorate.router.addresses import split_address
+from quorate.router.client.driver import DIAL_SECONDS
+from quorate.router.clocks import steady_seconds
+from quorate.router.tls import TlsFailed
+from quorate.router.tls.certificates import Credentials
+from quorate.router.tls.tlssession import TlsSession
+from quorate.router.tokens import TokenSource
+from quorate.router.wire.connection import (
+    CAPABILITIES,
+    SPARE,
+    Connection,
+    Role,
+    accept_welcome,
+    decode_welcome,
+    encode_hello,
+    with_spare,
+)
+from quorate.router.wire.frames import FrameKind
+
+_CAPABILITIES: Final = with_spare(CAPABILITIES)
+_RECEIVE_BYTES: Final = 64 * 1024
+_NO_SIGNAL: Final[int] = getattr(socket, "MSG_NOSIGNAL", 0)
+
+
+class UseSession(Exception):
+    """The read has to go through the session, which retries and reports errors."""
+
+
+class ReadConnection:
+    """One such connection. The client's thread opens it, and then leaves it to the calling threads."""
+
+    def __init__(self, peer: tuple[str, int]) -> None:
+        """``peer`` is a numeric address. Raises ``OSError``."""
+        self._socket: Final = socket.socket(socket.AF_INET6 if ":" in peer[0] else socket.AF_INET)
+        self._peer: Final = peer
+        self._poll: Final = select.poll()
+        self._poll.register(self._socket, select.POLLIN)
+        self._protocol: Final = Connection(Role.CLIENT)
+        self._tls: TlsSession | None = None
+        self.is_ready = False
+        """Whether it is open, and no exchange was left unfinished."""
+        self.answers = 0
+
+    async def open(
+        self, address: str, identity: tuple[str, Credentials | None, TokenSource | None], cluster_id: bytes
+    ) -> bool:
+        """Connects to the node that the session has dialled as ``address``. Returns whether that has worked.
+        If not, the session meets the same problem and reports it, or does without this connection."""
+        name, credentials, tokens = identity
+        with trio.move_on_after(DIAL_SECONDS), suppress(OSError, PermissionDenied, ProtocolError, UseSession):
+            token = "" if tokens is None else tokens.token_for(address)
+            self._socket.setblocking(False)
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._socket.connect_ex(self._peer)  # If it fails, so does the first send.
+            await trio.lowlevel.wait_writable(self._socket)
+            if credentials is not None:
+                tls = TlsSession(credentials, split_address(address)[0])
+                self._send(tls.advance(b""))
+                while not tls.is_open:
+                    await trio.lowlevel.wait_readable(self._socket)
+                    self._send(tls.advance(self._receive()))
+                self._tls = tls
+            self._send(self._protocol.sending(encode_hello(name, _CAPABILITIES, token)))
+            payload = None
+            while payload is None:
+                await trio.lowlevel.wait_readable(self._socket)
+                payload = self._reply(FrameKind.WELCOME)
+            welcome = decode_welcome(payload)
+            features = accept_welcome(welcome, _CAPABILITIES).features
+            self.is_ready = welcome.cluster_id == cluster_id and SPARE in features
+        return self.is_ready
+
+    def ask(self, frame: bytes, until: float) -> bytes:
+        """Sends a frame of requests, and returns the payload of the answers. Raises :class:`UseSession` if
+        the connection fails, or still waits at ``until``."""
+        self._send(self._protocol.sending(frame))
+        payload = None
+        while payload is None:
+            self._wait(until)
+            payload = self._reply(FrameKind.ANSWERS)
+        self.answers += 1
+        return payload
+
+    def _wait(self, until: float) -> None:
+        left = until - steady_seconds()
+        if left <= 0 or not self._poll.poll(left * 1000):
+            raise UseSession
+
+    def _reply(self, wanted: int) -> bytes | None:
+        """Receives once. Returns the payload of a frame of the ``wanted`` kind, if that completes one."""
+        found = None
+        try:
+            for kind, payload in self._protocol.receive(self._receive()):
+                if kind == wanted:
+                    found = payload
+                elif kind not in (FrameKind.LEADERS, FrameKind.MAP):  # The session gets those, too.
+                    raise UseSession
+        except ProtocolError as error:
+            raise UseSession from error
+        return found
+
+    def _send(self, data: bytes) -> None:
+        try:
+            if self._tls is not None:
+                data = self._tls.encrypt(data)
+            if self._socket.send(data, _NO_SIGNAL) < len(data):
+                raise UseSession
+        except OSError as error:
+            self._check(error)
+            raise
+
+    def _receive(self) -> bytes:
+        try:
+            if not (data := self._socket.recv(_RECEIVE_BYTES)):
+                raise UseSession
+            return data if self._tls is None else self._tls.decrypt(data)
+        except OSError as error:
+            self._check(error)
+            raise
+
+    def _check(self, error: OSError) -> None:
+        """Raises :class:`UseSession` if ``error`` is the connection's own."""
+        is_broken = any(events & ~select.POLLIN for _, events in self._poll.poll(0))
+        if is_broken or isinstance(error, TlsFailed):
+            raise UseSession from error
+
+    def close(self) -> None:
+        """Closes the descriptor. It sends nothing, so a forked process may close its copy."""
+        self.is_ready = False
+        self._socket.close()
