@@ -165,10 +165,11 @@ def pack(items: list[Any]) -> bytes:
     return data
 
 
-def _pack_flat(items: list[Any]) -> bytes:
-    """Encodes a short list of integers, bools and short byte strings, which covers most arguments. Returns
-    ``b""`` for any other list. This is faster than even the overhead of calling cbor2."""
-    if len(items) > _TINY_STRING_MAX:
+def _pack_flat(items: list[Any], depth: int = 1) -> bytes:
+    """Encodes a short list of integers, bools, short byte strings and such lists, which covers most arguments
+    and keepalives. Returns ``b""`` for any other list. This is faster than even the overhead of calling
+    cbor2."""
+    if len(items) > _TINY_STRING_MAX or depth > ENVELOPE_DEPTH_MAX:
         return b""
     pieces = [_BYTE[0x80 + len(items)]]
     for item in items:
@@ -183,6 +184,8 @@ def _pack_flat(items: list[Any]) -> bytes:
             pieces.append(item)
         elif kind is bool:
             pieces.append(_BYTE[0xF5 if item else 0xF4])
+        elif kind is list and (inner := _pack_flat(item, depth + 1)):
+            pieces.append(inner)
         else:
             return b""
     return b"".join(pieces)
@@ -198,8 +201,8 @@ def _number_head(first: int, number: int) -> bytes:
 
 
 def _unpack_flat(data: bytes) -> list[Any] | None:
-    """Decodes the output of :func:`_pack_flat`. Returns None for other data, which cbor2 then decodes or
-    refuses."""
+    """Decodes the output of :func:`_pack_flat` if it has no inner list. Returns None for other data, which
+    cbor2 then decodes or refuses."""
     size = len(data)
     if not size or not 0x80 <= data[0] <= 0x80 + _TINY_STRING_MAX:
         return None

@@ -36,8 +36,10 @@ class Timers:
         deadline, number = self._now() + seconds, next(self._numbers)
         pending[number] = expire
         heappush(heap, (deadline, number))
-        if self._sleep is not None and deadline < self._sleep.deadline:
-            self._sleep.deadline = deadline
+        while heap[0][1] not in pending:  # Waking up for a cancelled timer would cost more.
+            heappop(heap)
+        if self._sleep is not None and heap[0][0] != self._sleep.deadline:
+            self._sleep.deadline = heap[0][0]
         return number
 
     def cancel(self, number: int) -> None:

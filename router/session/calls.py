@@ -123,6 +123,7 @@ class Call:
         "request",
         "resolutions",
         "sends",
+        "sent_ms",
         "sequence",
         "serial",
         "size",
@@ -221,6 +222,8 @@ class Call:
         self.request = 0
         """The request's id on that connection. Answers to earlier requests of the call are ignored."""
         self.sends = 0
+        self.sent_ms = 0
+        """When it was last sent."""
 
         # The caller, and what it gets.
         self.token: Any = None

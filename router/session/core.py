@@ -142,6 +142,8 @@ class SessionCore:
         """Set by the driver: how many bytes of a connection its node has acknowledged; 0 if unknown."""
         self.waits: Final = GroupWaits()
         """The groups that calls wait for."""
+        self.has_ticked = False
+        """Whether the last poll has computed its ``wake_ms`` anew. Other polls can only make it earlier."""
         self._attempts = 0
         self._crowded: Final = CrowdedSlots()
         self._closing = False
@@ -504,10 +506,7 @@ class SessionCore:
                     link.map_came()
                 self._confirm_awaiting(now_ms)  # Only now: the moved slots have left their registrations.
             elif kind == FrameKind.KEEPALIVE_REPLY:
-                follows = MOVES in link.protocol.negotiated.features
-                if not self._keepalives.replied(now_ms, items, self.groups, self._dirty, follows=follows):
-                    self._connections.ask_map(now_ms, link)
-                    self._confirm_awaiting(now_ms)
+                self._on_keepalive_reply(now_ms, link, items)
             elif kind == FrameKind.LEADERS:
                 self._cluster.on_leaders(items)
             elif kind in (FrameKind.STATUS, FrameKind.ADMIN_REPLY):
@@ -517,6 +516,15 @@ class SessionCore:
                 self._connections.ask_map(now_ms, link)
                 self._connections.wake_by(now_ms, now_ms)  # Connect to another node if there is no other.
                 self._dirty.update(self.groups)
+
+    def _on_keepalive_reply(self, now_ms: int, link: NodeLink, items: list[Any]) -> None:
+        connections, follows = self._connections, MOVES in link.protocol.negotiated.features
+        if not self._keepalives.replied(now_ms, items, self.groups, self._dirty, follows=follows):
+            connections.ask_map(now_ms, link)
+            self._confirm_awaiting(now_ms)
+        if not any(other.owes_answer for other in self._routes.nodes.values()):
+            # A tick drops the timers that waited for the replies. Waking up for them would cost more.
+            connections.wake_by(now_ms, now_ms)
 
     def _confirm_awaiting(self, now_ms: int) -> None:
         if self.shard_map is not None:
@@ -652,7 +660,8 @@ class SessionCore:
         """Returns everything that the driver has to do now."""
         connections, watches = self._connections, self.watches
         self._dispatcher.has_new_commands = False
-        if now_ms >= connections.wake_ms:
+        self.has_ticked = now_ms >= connections.wake_ms
+        if self.has_ticked:
             if now_ms >= connections.wake_ms + self.settings.pause_ms:
                 self._reset_timeouts(now_ms)
             self._tick(now_ms)
@@ -768,6 +777,8 @@ class SessionCore:
                 connections.send(link, frame)
                 if unanswered:
                     connections.probe(now_ms, link)
+        for group in self.groups.values():  # Only now, since the keepalives have moved their timers.
+            connections.wake_by(now_ms, group.deadline_ms(now_ms))
 
     def _tick_uploads(self, now_ms: int, link: NodeLink) -> None:
         """While large requests are still being transmitted on ``link``, restarts the timeouts of the
@@ -811,7 +822,6 @@ class SessionCore:
             self._dirty[group.group] = group
         if group.blocked_until_ms > now_ms:
             self._connections.wake_by(now_ms, group.blocked_until_ms)
-        self._connections.wake_by(now_ms, group.deadline_ms(now_ms))
 
     def _silenced(self, now_ms: int, link: NodeLink) -> None:
         """Resends a silent node's unanswered requests to other nodes. The connection stays open, because most

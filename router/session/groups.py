@@ -43,6 +43,7 @@ class GroupSession(Pace):
         "_context",
         "_encoder",
         "_former_moves",
+        "_only_own",
         "_refusals",
         "_refused",
         "_refused_queries",
@@ -70,6 +71,7 @@ class GroupSession(Pace):
         self.own: Final[Registration] = self._former_moves.own
         """The registration that the client made with this group, as opposed to those that came with moved
         slots."""
+        self._only_own: Final = [self.own]
         self.joins: Final = Joins(group, context, self, self.own)
         self.moved_in: Final = self._former_moves.moved_in
         """Below level 8: the registrations that came with slots, by slot."""
@@ -134,7 +136,8 @@ class GroupSession(Pace):
         return self.moved_in[slot] if self.moved_in and slot in self.moved_in else self.own
 
     def registrations(self) -> list[Registration]:
-        return [self.own, *self.moved_in.values()]
+        """The caller must not change the list."""
+        return [self.own, *self.moved_in.values()] if self.moved_in else self._only_own
 
     def add(self, now_ms: int, call: Call) -> None:
         """Queues a command or a query for this group. The commands of a slot are sent in the order in which
@@ -302,16 +305,29 @@ class GroupSession(Pace):
 
     def is_stalled(self, now_ms: int) -> bool:
         """Whether to try another node, because a prompt answer or the confirmation of a lease is overdue."""
-        suspects = [registration for registration in self.registrations() if registration.is_suspect(now_ms)]
-        if suspects and not self.needs_bypass:
+        has_suspect = False
+        for registration in self.registrations():
+            has_suspect = registration.is_suspect(now_ms) or has_suspect
+        if has_suspect and not self.needs_bypass:
             return True
-        if self.waiting_since_ms is not None and now_ms >= self._stalled_ms(now_ms, self.waiting_since_ms):
-            if self.queries.is_waiting or self.joins.is_owed_answer:
-                return True
-            if any(registration.is_owed_answer for registration in self.registrations()):
-                return True
+        since_ms = self.waiting_since_ms
+        if since_ms is None:
+            return False
+        if not self._is_owed_answer:
             self.waiting_since_ms = None
-        return False
+            return False
+        if now_ms >= self._stalled_ms(now_ms, since_ms) and self.link is not None:
+            # The time between the last answer and the next call was no wait.
+            own = [call for call in self.link.requests.values() if call.group == self.group]
+            oldest_ms = min([call.sent_ms for call in own if not call.deferred], default=since_ms)
+            since_ms = self.waiting_since_ms = max(since_ms, oldest_ms)
+        return now_ms >= self._stalled_ms(now_ms, since_ms)
+
+    @property
+    def _is_owed_answer(self) -> bool:
+        if self.queries.is_waiting or self.joins.is_owed_answer:
+            return True
+        return any(registration.is_owed_answer for registration in self.registrations())
 
     @property
     def needs_bypass(self) -> bool:

@@ -20,7 +20,7 @@ from quorate.primitives.wire.ids import GROUP_SLOT, SLOTS, GroupId
 from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
 from quorate.router.session.connections import Connections
 from quorate.router.session.groups import GroupSession
-from quorate.router.session.registrations import Registration, RegistrationState
+from quorate.router.session.registrations import Registration
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
@@ -53,26 +53,30 @@ class Keepalives:
         would queue up after large calls is also sent through another node, which forwards it.
         """
         settings = self._settings
-        soon_ms = now_ms + settings.keepalive_ms // 4
-        alive = [
+        interval_ms, urgent_ms, renewal_ms = (
+            settings.keepalive_ms,
+            settings.keepalive_urgent_ms,
+            settings.renewal_ms,
+        )
+        soon_ms = now_ms + interval_ms // 4
+        soon = [
             (group, registration)
             for group in groups.values()
             for registration in group.registrations()
-            if registration.state is RegistrationState.READY
+            if registration.keepalive_ms <= soon_ms and registration.is_ready
         ]
-        if not any(registration.keepalive_ms <= now_ms for _, registration in alive):
+        if not any(registration.keepalive_ms <= now_ms for _, registration in soon):
             return
         together: dict[int, tuple[NodeLink, list[list[int]]]] = {}
         unanswered: set[int] = set()
         hurried: set[int] = set()  # Connections whose node must not hold the keepalive back.
-        for group, registration in alive:
+        for group, registration in soon:
             lease = registration.lease
-            if registration.keepalive_ms > soon_ms or lease is None:
+            if lease is None:
                 continue
-            overdue = now_ms - lease.confirmed_ms > settings.keepalive_ms + settings.keepalive_urgent_ms
+            overdue = now_ms - lease.confirmed_ms > interval_ms + urgent_ms
             is_routine = not overdue and registration.keepalive_ms == registration.routine_ms
-            wait_ms = settings.keepalive_urgent_ms if overdue else settings.renewal_ms
-            registration.keepalive_ms = now_ms + wait_ms
+            registration.keepalive_ms = now_ms + (urgent_ms if overdue else renewal_ms)
             bypass = connections.bypass(now_ms, group.link) if group.needs_bypass else None
             for link in (group.link, bypass):
                 if link is None or not link.is_up:
@@ -82,7 +86,9 @@ class Keepalives:
                     named += [registration.slot, map_version]
                 elif registration.slot != GROUP_SLOT:  # This node would take it for another registration.
                     continue
-                together.setdefault(link.connection, (link, []))[1].append(named)
+                if link.connection not in together:
+                    together[link.connection] = link, []
+                together[link.connection][1].append(named)
                 if overdue:
                     unanswered.add(link.connection)
                 if not is_routine:
@@ -112,9 +118,9 @@ class Keepalives:
         follows: bool = False,
     ) -> bool:
         """Handles a node's reply to a keepalive, decoded as ``items``: confirms leases and ends registrations
-        that are gone. Adds the groups that changed to ``dirty``. Returns False if a lease is not confirmed
-        because the client's shard map is out of date. ``follows`` says whether the node knows that slots can
-        move between groups (the protocol feature ``moves``)."""
+        that are gone. Adds the groups that may have work to ``dirty``. Returns False if a lease is not
+        confirmed because the client's shard map is out of date. ``follows`` says whether the node knows that
+        slots can move between groups (the protocol feature ``moves``)."""
         try:
             number, confirmed, ended, *rest = items
             moving = rest[0] if rest else []
@@ -128,7 +134,8 @@ class Keepalives:
                 registration = _named(groups, group_id, session, slot)
                 if registration is not None and sent_ms is not None:
                     registration.confirmed(now_ms, sent_ms)
-                    dirty[group_id] = groups[group_id]
+                    if not registration.is_ready:  # The reply came too late.
+                        dirty[group_id] = groups[group_id]
             for group_id, session, *slot in ended:
                 registration = _named(groups, group_id, session, slot)
                 if registration is not None:

@@ -27,13 +27,15 @@ class Pace:
         self.blocked_until_ms = 0
         """Nothing is sent before this time."""
         self.waiting_since_ms: int | None = None
-        """Since when an answer is outstanding that should come at once; None if there is none."""
+        """Since when an answer is outstanding that should come at once; None if there is none. Until the next
+        tick it may be too early: an answer only renews it, which is cheaper than to look for other calls."""
         self._settings: Final = settings
         self.stall_ms = settings.stall_ms
         """How long to wait for an answer that should come at once before trying another node."""
 
     def sent(self, now_ms: int, call: Call) -> None:
         call.sends += 1
+        call.sent_ms = now_ms
         if call.deferred:
             if call.type == Type.CATALOG and call.owner is not None:
                 call.owner.on_sending(now_ms, call)

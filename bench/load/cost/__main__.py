@@ -3,6 +3,8 @@
 One caller uses one node. The kinds of calls take turns in each round, and the table has the medians. The
 program starts and ends all servers itself, on loopback. It needs redis-server on the PATH, and Python's
 client for Redis.
+
+With --idle, it measures clients that make no calls, but keep their sessions in 16 groups on three nodes.
 """
 
 from __future__ import annotations
@@ -15,6 +17,8 @@ from importlib import import_module
 from statistics import median
 from typing import Final
 
+import trio
+
 from quorate.bench.harness.arguments import count, option
 from quorate.bench.harness.launcher import a_directory, product
 from quorate.bench.harness.nodes.cluster import Cluster
@@ -22,6 +26,7 @@ from quorate.bench.harness.ports import free_node_port
 from quorate.bench.harness.program import Program
 from quorate.bench.harness.redis_server import redis_server
 from quorate.bench.harness.servers import make_directory
+from quorate.bench.load.fleet.clients import connected, name_in_each_group
 from quorate.router.blocking.client import connect as connect_blocking
 from quorate.router.client.client import connect
 
@@ -32,6 +37,9 @@ RATIOS: Final = (
     ("blocking with lock", "blocking put"),
 )
 """Each call, and the one that it is compared with."""
+IDLE_GROUPS: Final = 16
+IDLE_SECONDS: Final = 18.8
+"""Six renewals of the default session."""
 
 
 def cost_of(call: Callable[[], object], calls: int) -> float:
@@ -95,6 +103,19 @@ def redis_cost(url: str, calls: int) -> float:
         return cost_of(lambda: client.get("key"), calls)
 
 
+async def idle_cost(url: str, number: int) -> float:
+    """The CPU seconds a second of each of ``number`` clients in this process."""
+    async with connected(url, number) as clients:
+        names = await name_in_each_group(clients[0], "")
+        for client in clients:  # Entries of the session keep its leases.
+            for name in names:
+                await client.map(name, pinned=True).put(client.session.id, 0, session=True)
+        await trio.sleep(IDLE_SECONDS / 3)
+        began = time.process_time()
+        await trio.sleep(IDLE_SECONDS)
+        return (time.process_time() - began) / IDLE_SECONDS / number
+
+
 def table(rounds: Sequence[Mapping[str, float]]) -> str:
     """The medians. Ratios are taken within each round, since a host's speed drifts."""
     lines = [f"{'call':<20}{'µs':>6}  {'beside':<20}{'µs':>6}{'ratio':>7}"]
@@ -113,21 +134,27 @@ def main(words: Sequence[str] | None = None) -> None:
     option(program, "--calls", "how many calls of each kind a round has", type=count, default=300)
     option(program, "--rounds", "how many rounds to measure", type=count, default=15)
     option(program, "--no-redis", "leave out the comparisons with redis-py", action="store_true")
+    option(program, "--idle", "measure this many idle clients instead", type=count)
     with program.running(words) as given, a_directory() as scratch, ExitStack() as running:
         redis = None
-        if not given.no_redis:
+        if not given.no_redis and not given.idle:
             redis = running.enter_context(redis_server(make_directory(scratch, "redis"), "pass --no-redis"))
-        cluster = Cluster(make_directory(scratch, "quorate"), free_node_port(1), 1, 1)
+        nodes, groups = (3, IDLE_GROUPS) if given.idle else (1, 1)
+        cluster = Cluster(make_directory(scratch, "quorate"), free_node_port(nodes), groups, nodes)
         running.callback(cluster.stop)
         cluster.start(*cluster.names)
         cluster.wait_until_ready(*cluster.names)
+        print(f"Quorate {product()}")
+        if given.idle:
+            seconds = trio.run(idle_cost, cluster.url(), given.idle)
+            print(f"an idle client in {groups} groups: {seconds * 1e6:.0f} µs of CPU time a second")
+            return
         rounds = []
         for _ in range(given.rounds):
             costs = blocking_costs(cluster.url(), given.calls)
             if redis is not None:
                 costs["redis-py get"] = redis_cost(redis, given.calls)
             rounds.append(costs | asyncio.run(async_costs(cluster.url(), given.calls)))
-        print(f"Quorate {product()}")
         print(table(rounds))
 
 

@@ -62,7 +62,7 @@ async def register(
     its first call there, and registers with a group at its first write. Caller ``n`` uses client ``n`` modulo
     their number."""
     with preparation.answered():
-        names = await _name_in_each_group(clients[0], prefix)
+        names = await name_in_each_group(clients[0], prefix)
     turns = anyio.Semaphore(AT_ONCE)
 
     async def begin(number: int) -> None:
@@ -81,7 +81,7 @@ async def register(
             tasks.start_soon(begin, number)
 
 
-async def _name_in_each_group(client: Client, prefix: str) -> list[str]:
+async def name_in_each_group(client: Client, prefix: str) -> list[str]:
     """Names of pinned maps, one in each group that has slots."""
     shard_map = await client.shard_map()
     groups = set(shard_map.owners)

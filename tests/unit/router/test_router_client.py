@@ -19,6 +19,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.registry import TYPES
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX
 from quorate.router.client.client import Client
+from quorate.router.client.driver import SLEEP_MS_MAX, UNGUARDED_SLEEP_MS_MAX
 from quorate.router.clocks import boottime_ms
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
@@ -318,6 +319,16 @@ async def test_keepalives_hold_a_lock_for_longer_than_the_sessions_timeout(
         end_ms = boottime_ms() + 2500
         await until(lambda: boottime_ms() >= end_ms)
         assert grant.state == LeaseState.CONNECTED
+
+
+@both_loops
+async def test_a_block_makes_the_client_check_its_clock_each_second_in_case_the_host_sleeps() -> None:
+    async with serving(ModelCluster()) as server, quorate.connect(server.url, session_timeout=600) as client:
+        driver, grant = client.driver, await client.lock("l").acquire()
+        await until(lambda: driver._armed_for_ms == UNGUARDED_SLEEP_MS_MAX)
+        async with grant:
+            await until(lambda: driver._armed_for_ms == SLEEP_MS_MAX)
+            assert driver._armed_ms <= boottime_ms() + SLEEP_MS_MAX
 
 
 @both_loops

@@ -138,3 +138,54 @@ def test_a_group_that_stalls_now_and_then_is_tried_elsewhere_as_soon_as_at_first
         begun_ms = driver.now_ms
         driver.wait(driver.command(ref, CounterOp.ADD, [1]))
         assert driver.now_ms - begun_ms < 2000, at
+
+
+@pytest.mark.parametrize("is_busy", [False, True], ids=["one call", "a wait for a lock beside it"])
+def test_a_healthy_leader_never_counts_as_stalled_however_long_ago_it_last_answered(is_busy) -> None:
+    driver, ref = connected(), counter("a")
+    driver.wait(driver.command(ref, CounterOp.ADD, [1]))
+    if is_busy:
+        for _ in range(2):
+            driver.command(lock("a lock"), LockOp.ACQUIRE, [], deferred=True)
+    driver.delay_ms = (30, 50)
+    group = driver.core.groups[home(driver, ref)]
+    for pause_ms in range(0, 2000, 13):
+        driver.pass_ms(pause_ms)
+        driver.wait(call := driver.command(ref, CounterOp.ADD, [1]))
+        assert (call.sends, group.stall_ms) == (1, driver.core.settings.stall_ms), pause_ms
+
+
+def test_a_pause_of_the_timers_does_not_make_a_new_call_overdue() -> None:
+    """No tick has noticed that the last answer left nothing to wait for."""
+    driver, ref = connected(), counter("a")
+    driver.wait(driver.command(ref, CounterOp.ADD, [1]))
+    group, stall_ms = driver.core.groups[home(driver, ref)], driver.core.settings.stall_ms
+    driver.stand_still(400)
+    driver.command(ref, CounterOp.ADD, [1])
+    driver.poll()
+    assert not group.is_stalled(driver.now_ms + stall_ms - 1)
+    assert group.is_stalled(driver.now_ms + stall_ms)
+
+
+def test_later_calls_do_not_put_off_a_real_stall() -> None:
+    driver, ref = connected(), counter("a")
+    driver.wait(driver.command(ref, CounterOp.ADD, [1]))
+    group, stall_ms = driver.core.groups[home(driver, ref)], driver.core.settings.stall_ms
+    driver.pass_ms(2000)
+    driver.cluster.fault = lambda: "silent"
+    began_ms = driver.now_ms
+    while group.stall_ms == stall_ms:
+        driver.command(ref, CounterOp.ADD, [1])
+        driver.pass_ms(100)
+    assert driver.now_ms - began_ms == stall_ms
+
+
+def test_an_idle_client_wakes_up_once_for_each_renewal_of_all_its_leases() -> None:
+    driver = connected()
+    driver.pass_ms(4000)
+    timers, end_ms = 0, driver.now_ms + 6 * driver.core.settings.renewal_ms
+    while driver.now_ms < end_ms:
+        timers += not driver._events or driver._events[0][0] > driver._wake_ms
+        driver.step()
+    assert timers <= 7
+    assert driver.core.state(driver.now_ms) == LeaseState.CONNECTED
