@@ -10,7 +10,7 @@ import trio
 
 from quorate.bench.load.runs.choices import pair_chooser
 from quorate.bench.load.runs.loader import MODULE, WORKLOADS, measure
-from quorate.bench.load.runs.operations import ACCOUNTS, ENTRIES, entries, operation, prepare
+from quorate.bench.load.runs.operations import ENTRIES, accounts_of, entries, operation, prepare
 from quorate.bench.load.runs.quorate_subject import QUORATE, QUORATE_EMBEDDED, Embedded
 from quorate.bench.load.runs.recording import CUT_SHORT, LoaderArguments, key_names
 from quorate.bench.load.runs.results import Load, Shape, read
@@ -41,8 +41,9 @@ async def test_every_load_is_answered_without_an_error(node: Node, workload: str
     assert begun == [None]
 
 
-async def test_each_of_many_conflicting_transfers_takes_effect_once(node: Node) -> None:
-    shape = Shape(workload="transfer", callers=12, keys=4)
+@pytest.mark.parametrize("workload", ["transfer", "transfer-pinned"])
+async def test_each_of_many_conflicting_transfers_takes_effect_once(node: Node, workload: str) -> None:
+    shape = Shape(workload=workload, callers=12, keys=4)
     expected = dict.fromkeys(key_names(shape.keys), 0)
     async with connect(node.url) as client:
         with trio.fail_after(GUARD_S):
@@ -54,7 +55,7 @@ async def test_each_of_many_conflicting_transfers_takes_effect_once(node: Node) 
                     expected[payee] += 1
                     nursery.start_soon(operation(client, node.url, shape, caller))
         assert any(expected.values())
-        assert await client.map(ACCOUNTS).get_many(expected) == expected
+        assert await accounts_of(client, shape).get_many(expected) == expected
 
 
 async def test_with_many_groups_each_has_a_partition(node: Node) -> None:

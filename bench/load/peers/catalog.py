@@ -17,7 +17,7 @@ from quorate.bench.load.peers.nats_server import nats_version, start_nats
 from quorate.bench.load.peers.pipeline_server import start_pipeline
 from quorate.bench.load.peers.pysyncobj_server import DEFAULT, SHORT, Periods, start_pysyncobj
 from quorate.bench.load.peers.zookeeper_server import CLASSPATH, JARS, start_zookeeper, zookeeper_version
-from quorate.bench.load.runs.options import DATA_OPTIONS, OPTIONS, option_words
+from quorate.bench.load.runs.options import NATIVE_OPTIONS, OPTIONS, option_words
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster, Subject
@@ -137,6 +137,7 @@ ETCD_WORKLOADS: Final = frozenset(
         "lock",
         "lock-contended",
         "transfer",
+        "transfer-pinned",
         "sessions",
         "fanout",
         "recovery",
@@ -239,7 +240,7 @@ SUBJECTS: Final[tuple[Subject, ...]] = (
         note=f"{ETCD_NOTE}, 64 on a connection",
         starter=start_etcd,
         command=etcd_command,
-        options=DATA_OPTIONS,
+        options=NATIVE_OPTIONS,
         versions=etcd_go_version,
         lacks=installing.first(_lacks_etcd, GO_PROGRAM),
     ),

@@ -15,6 +15,7 @@ import aetcd
 from aetcd.exceptions import ClientError
 
 from quorate.bench.harness.etcd import etcd_leads, etcd_serves
+from quorate.bench.load.fleet.checks import SESSION_SECONDS
 from quorate.bench.load.fleet.files import allow_clients
 from quorate.bench.load.peers.catalog import ETCD_WORKLOADS
 from quorate.bench.load.peers.loading import Side, board_of, measure_fanout, measure_recovery
@@ -34,6 +35,7 @@ from quorate.bench.load.runs.recording import (
 )
 from quorate.bench.load.runs.results import Load, Shape
 from quorate.bench.load.runs.workers import run_workers
+from quorate.bench.load.runs.workloads import TRANSFERS
 from quorate.bench.load.targets.etcd_connections import connect
 from quorate.bench.load.targets.names import caller_name
 from quorate.bench.load.targets.preparation import Preparation
@@ -63,7 +65,7 @@ def key(prefix: str, name: str) -> bytes:
 
 async def prepare(client: Any, shape: Shape, prefix: str, preparation: Preparation) -> None:
     """Writes every key once."""
-    value: Callable[[], bytes] = (lambda: b"0") if shape.workload == "transfer" else value_chooser(shape)
+    value: Callable[[], bytes] = (lambda: b"0") if shape.workload in TRANSFERS else value_chooser(shape)
     put = client.transactions.put
 
     def write(names: Sequence[str]) -> Any:
@@ -112,7 +114,7 @@ def operation(client: Any, target: str, shape: Shape, caller: int, prefix: str) 
         "mixed": Mixed(shape, caller, read, write),
         "lock-contended": lock,
         "sessions": session,
-        "transfer": _transfer(client, shape, caller, prefix),
+        **dict.fromkeys(TRANSFERS, _transfer(client, shape, caller, prefix)),
     }
     return operations[shape.workload]
 
@@ -183,6 +185,13 @@ async def recover(arguments: LoaderArguments) -> Load:
         return await measure_recovery(arguments, side)
 
 
+async def _keep_alive(lease: Any) -> None:
+    """Renews a lease as often as etcd's client in Go does."""
+    while True:
+        await asyncio.sleep(SESSION_SECONDS / 3)
+        await lease.refresh()
+
+
 async def run(arguments: LoaderArguments) -> Load:
     """Makes the load."""
     shape, target = arguments.shape, arguments.target
@@ -205,6 +214,11 @@ async def run(arguments: LoaderArguments) -> Load:
                 opened.push_async_callback(clients[-1].close)
             # A client connects at its first call.
             await preparation.call(partial(clients[-1].get, counter_key(arguments.prefix)))
+        if shape.leases:
+            tasks = await opened.enter_async_context(asyncio.TaskGroup())
+            for own in clients:
+                lease = await own.lease(round(SESSION_SECONDS))
+                opened.callback(tasks.create_task(_keep_alive(lease)).cancel)
         calls = [
             operation(clients[at], target, shape, caller, arguments.prefix)
             for caller, at in arguments.own_callers

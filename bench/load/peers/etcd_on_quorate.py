@@ -9,7 +9,7 @@ import trio
 
 from quorate.bench.harness.etcd import go_client_version
 from quorate.bench.load.peers.catalog import ETCD_NATIVE_WORKLOADS, ETCD_NOTE, GO_PROGRAM, etcd_command
-from quorate.bench.load.runs.options import DATA_OPTIONS
+from quorate.bench.load.runs.options import NATIVE_OPTIONS
 from quorate.bench.load.runs.quorate_subject import ANSWER_SECONDS, DevCluster, QuorateSubject
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.subjects import Cluster
@@ -70,6 +70,6 @@ QUORATE_ETCD: Final = QuorateEtcd(
     "Quorate (etcd's client in Go)",
     note=ETCD_NOTE,
     workloads=ETCD_NATIVE_WORKLOADS,
-    options=DATA_OPTIONS,
+    options=NATIVE_OPTIONS,
     etcd=True,
 )

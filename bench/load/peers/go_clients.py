@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.bench.harness.etcd import NATIVE, go_client_version, start_etcd
 from quorate.bench.load.peers import catalog, installing
-from quorate.bench.load.runs.options import DATA_OPTIONS
+from quorate.bench.load.runs.options import NATIVE_OPTIONS
 from quorate.bench.load.runs.quorate_subject import DevCluster, QuorateSubject
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.subjects import Cluster, Subject
@@ -62,7 +62,7 @@ GO_CLIENTS: Final[tuple[Subject, ...]] = (
         note=f"{catalog.ETCD_NOTE}, 64 on a connection",
         starter=partial(start_etcd, program=_MEMBER),
         command=catalog.etcd_command,
-        options=DATA_OPTIONS,
+        options=NATIVE_OPTIONS,
         versions=lambda: f"etcd 3.6, {go_client_version()}",
         lacks=installing.first(catalog.GO_PROGRAM, installing.file(_MEMBER, "etcd 3.6 is not built", _HOW)),
     ),

@@ -67,6 +67,7 @@ def _repeat(call: Call, pace: Pace, seen: Seen, failures: Failures) -> None:
     while (due := pace.next(now)) is not None:
         if due > now:
             time.sleep(due - now)
+            seen.delays.record(max(perf_counter() - due, 0.0))
         elif pace.gives_up(now):
             continue
         try:

@@ -38,6 +38,8 @@ def add_loads(loads: Sequence[Load]) -> Load:
         seconds=seconds,
         errors=sum(load.errors for load in loads),
         longest_ms=max(load.longest_ms for load in loads),
+        late_p50_ms=max(load.late_p50_ms or 0.0 for load in loads) or None,
+        late_p99_ms=max(load.late_p99_ms or 0.0 for load in loads) or None,
         cpu_seconds=sum(load.cpu_seconds or 0.0 for load in loads) or None,
         peak_mb=sum(load.peak_mb or 0.0 for load in loads) or None,
         extra=dict(extra),
@@ -106,7 +108,7 @@ def add_runs(runs: Sequence[Run]) -> Run:
             failed.append(Failed(subject=subject, shape=total, repeat=repeat, reason=reason))
     if not measurements:
         raise ValueError("the runs have no measurement in common; use the same options on each host")
-    return replace(runs[0], measurements=measurements, failed=failed)
+    return replace(runs[0], measurements=measurements, failed=failed, ratios=[])
 
 
 def _add_hosts(loads: Sequence[Load]) -> Load:

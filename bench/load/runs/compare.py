@@ -1,8 +1,9 @@
 """Compares two runs, or two systems of one run, with a verdict on each figure.
 
-A figure has changed if its median moved by more than the threshold, the ranges of the repeats do not overlap,
-and the gap between them is more than half of their mean length. Of unchanged figures with normally
-distributed noise, 3.4 % pass with three repeats on each side, and 0.6 % with four.
+A figure has changed if the interval of its ratio excludes 1, and the ratio exceeds the threshold; see
+``ratios.py``. The systems of one run get the same 95 % interval as in a report. Two runs get one of 99 %:
+they are a test for regressions, which many figures must pass at once. A figure that may be 0 has no ratio,
+and has changed if its ranges do not overlap.
 
 Failures are no noise. More of them in the mean of the repeats is worse, whatever the threshold and the number
 of repeats. The exception: failed calls on both sides of a workload that kills servers.
@@ -21,18 +22,20 @@ from quorate.bench.load.runs.medians import (
     FAILED_REPEATS,
     FAILURE_FIGURES,
     LOCKS_LOST,
+    Medians,
     Spread,
     group,
     more_is_better,
+    turn_by_turn,
 )
 from quorate.bench.load.runs.merging import BASE, merge
+from quorate.bench.load.runs.ratios import REPEATS_MIN, STRICT, USUAL, Ratio, unpaired
 from quorate.bench.load.runs.results import Run, Shape
 from quorate.bench.load.runs.shapes import order
 from quorate.bench.load.runs.summary import describe_failures, describe_warnings
 from quorate.bench.load.runs.workloads import WORKLOADS
 
 THRESHOLD: Final = 0.05
-REPEATS_MIN: Final = 3
 _NO_FAILURES: Final = Spread((0.0,))
 
 
@@ -56,6 +59,8 @@ class Compared:
     old: Spread
     new: Spread
     verdict: Verdict
+    ratio: Ratio | None = None
+    """The new side divided by the old one."""
 
     @property
     def change(self) -> float | None:
@@ -80,6 +85,8 @@ class Unmatched:
 class Comparison:
     """The verdicts on all figures."""
 
+    confidence: float
+    """Of the intervals."""
     lines: list[Compared] = field(default_factory=list)
     alone: list[Unmatched] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -90,20 +97,25 @@ class Comparison:
         return [line for line in self.lines if line.verdict is verdict]
 
 
-def judge(name: str, old: Spread, new: Spread, threshold: float = THRESHOLD) -> Verdict:
-    """The verdict on the named figure."""
-    if min(len(old.values), len(new.values)) < REPEATS_MIN:
+def judge(
+    name: str, old: Spread, new: Spread, threshold: float = THRESHOLD, ratio: Ratio | None = None
+) -> Verdict:
+    """The verdict on the named figure. ``ratio`` is given if the two sides took turns."""
+    ratio = ratio or unpaired(new.values, old.values, STRICT)
+    if min(len(old.values), len(new.values)) < REPEATS_MIN or (ratio is not None and ratio.interval is None):
         return Verdict.TOO_FEW
-    gap = max(new.low - old.high, old.low - new.high)
-    noise = ((old.high - old.low) + (new.high - new.low)) / 4
-    if gap <= noise or abs(new.median - old.median) <= threshold * old.median:
+    if ratio is None:
+        is_clear, change = new.low > old.high or old.low > new.high, new.median - old.median
+    else:
+        is_clear, change = ratio.is_clear, (ratio.times - 1) * old.median
+    if not is_clear or abs(change) <= threshold * old.median:
         return Verdict.SAME
-    return Verdict.BETTER if (new.median > old.median) is bool(more_is_better(name)) else Verdict.WORSE
+    return Verdict.BETTER if (change > 0) is bool(more_is_better(name)) else Verdict.WORSE
 
 
 def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison:
     """Compares two runs."""
-    found = Comparison(notes=list(_differences(old, new)))
+    found = Comparison(STRICT, notes=list(_differences(old, new)))
     olds, news = _figures(old), _figures(new)
     if new.max_p99_ms is not None:
         # A rate search overloads the system on purpose, and a faster system at rates that are new.
@@ -116,13 +128,14 @@ def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison
 
 def compare_subjects(run: Run, base: str, threshold: float = THRESHOLD) -> Comparison:
     """Compares ``base``, as the new side, with each other system of a run."""
-    found = Comparison(notes=[f"{one.name}: {one.note}" for one in run.subjects if one.note])
+    found = Comparison(USUAL, notes=[f"{one.name}: {one.note}" for one in run.subjects if one.note])
     found.notes += _problems(run)
-    medians = _figures(run)
+    medians, loads = _figures(run), {(load.subject, load.shape): load for load in group(run.measurements)}
     for peer in dict.fromkeys(subject for subject, _ in medians if subject != base):
         for shape in sorted({shape for subject, shape in medians if subject in (peer, base)}, key=_by_load):
             theirs, ours = (medians.get((name, shape), {}) for name in (peer, base))
-            _add(found, (peer, shape), (peer, theirs), (base, ours), threshold)
+            sides = [loads[name, shape] for name in (base, peer) if (name, shape) in loads]
+            _add(found, (peer, shape), (peer, theirs), (base, ours), threshold, sides)
     return found
 
 
@@ -132,8 +145,9 @@ def _add(
     old: tuple[str, dict[str, Spread]],
     new: tuple[str, dict[str, Spread]],
     threshold: float,
+    turns: Sequence[Medians] = (),
 ) -> None:
-    """Adds the figures of one load."""
+    """Adds the figures of one load. ``turns`` has the new and the old side, if they took turns."""
     subject, shape = key
     olds, news = old[1], new[1]
     for name, now in news.items():
@@ -143,8 +157,12 @@ def _add(
                 verdict = _judge_failures(name, shape, was, now, threshold)
                 found.lines.append(Compared(subject, shape, name, was, now, verdict=verdict))
         elif name in olds:
-            verdict = judge(name, olds[name], now, threshold)
-            found.lines.append(Compared(subject, shape, name, olds[name], now, verdict=verdict))
+            was = olds[name]
+            ratio = (
+                turn_by_turn(turns[0], turns[1], name) if turns else unpaired(now.values, was.values, STRICT)
+            )
+            verdict = judge(name, was, now, threshold, ratio)
+            found.lines.append(Compared(subject, shape, name, was, now, verdict=verdict, ratio=ratio))
     for (side, mine), others in ((old, news), (new, olds)):
         if only := tuple(name for name in mine if name not in others and name not in FAILURE_FIGURES):
             found.alone.append(Unmatched(subject, shape, side, only))

@@ -65,6 +65,7 @@ CALLS: Final = (
     "kv",
     "transaction",
     "transfer",
+    "transfer-pinned",
 )
 """Workloads in which each caller repeats one operation."""
 SCENARIOS: Final = {

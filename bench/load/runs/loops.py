@@ -133,7 +133,7 @@ class Callers:
                     for operation in self._operations:
                         callers.start_soon(self._repeat, operation, pace)
             else:
-                await due.schedule(pace, lambda: seen.ended + len(self._operations))
+                await due.schedule(pace, lambda: seen.ended + len(self._operations), seen.delays.record)
                 await due.wait_until_idle()
             seen.seconds = time.perf_counter() - began
             due.close()
@@ -232,14 +232,16 @@ class DueCalls:
         self._idle: Final[deque[anyio.Event]] = deque()
         self._is_over = False
 
-    async def schedule(self, pace: Pace, capacity: Callable[[], int]) -> None:
-        """Runs until the last call was due. ``capacity``: how many calls can have begun by now."""
+    async def schedule(self, pace: Pace, capacity: Callable[[], int], late: Callable[[float], None]) -> None:
+        """Runs until the last call was due. ``capacity``: how many calls can have begun by now. ``late`` gets
+        the seconds by which this has missed each call's time."""
         scheduled = 0
         with self.scheduling, closing(Alarm()) as alarm:
             while (due := pace.next(time.perf_counter())) is not None:
                 if alarm.set(due):
                     await anyio.wait_readable(alarm)
                     alarm.clear()
+                late(max(time.perf_counter() - due, 0.0))
                 scheduled += 1
                 self.delayed += scheduled > capacity()
                 self.waiting.append(due)

@@ -1,4 +1,4 @@
-"""Sums up the repeats of each measurement: medians and ranges of figures, and totals of failures."""
+"""Sums up the repeats of each measurement: medians, ranges and ratios of figures, and totals of failures."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from dataclasses import dataclass
 from statistics import mean, median
 from typing import Final, NamedTuple
 
-from quorate.bench.load.runs.results import Failed, Load, Measurement, Shape
+from msgspec.structs import replace
+
+from quorate.bench.load.runs.ratios import Ratio, paired
+from quorate.bench.load.runs.results import Failed, Load, Measurement, Run, Shape, StoredRatio
 
 
 class Figure(NamedTuple):
@@ -64,6 +67,10 @@ FAILED: Final = Figure("failed %", False, _failed)
 
 FIGURES: Final = (THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED)
 """Figures of every workload. Some loads report others in addition."""
+LATE: Final = "load's own delay, p99 ms"
+"""It says nothing of the system, so it is not judged."""
+BETTER: Final = "better"
+WORSE: Final = "worse"
 FAILED_REPEATS: Final = "failed repeats %"
 LOCKS_LOST: Final = "locks_lost"
 FAILURE_FIGURES: Final = (FAILED_REPEATS, FAILED.name, LOCKS_LOST)
@@ -143,13 +150,16 @@ def group(measurements: Iterable[Measurement]) -> list[Medians]:
 def _spreads(measurements: Iterable[Measurement]) -> dict[str, Spread]:
     values: dict[str, list[float]] = {}
     for one in measurements:
-        measured = {figure.name: figure.of(one) for figure in FIGURES}
-        for kind, calls in one.load.kinds.items():
-            measured |= {f"{kind}_p50_ms": calls.p50_ms, f"{kind}_p99_ms": calls.p99_ms}
-        for name, value in {**measured, **one.load.extra}.items():
-            if value is not None:
-                values.setdefault(name, []).append(value)
+        for name, value in _figures_of(one).items():
+            values.setdefault(name, []).append(value)
     return {name: Spread(tuple(sorted(found))) for name, found in values.items()}
+
+
+def _figures_of(one: Measurement) -> dict[str, float]:
+    measured = {figure.name: figure.of(one) for figure in FIGURES} | {LATE: one.load.late_p99_ms}
+    for kind, calls in one.load.kinds.items():
+        measured |= {f"{kind}_p50_ms": calls.p50_ms, f"{kind}_p99_ms": calls.p99_ms}
+    return {name: value for name, value in {**measured, **one.load.extra}.items() if value is not None}
 
 
 def more_is_better(name: str) -> bool | None:
@@ -167,27 +177,42 @@ def headline(shape: Shape) -> str:
     return _HEADLINES.get(shape.workload, THROUGHPUT.name)
 
 
-class Ratio(NamedTuple):
-    """A system's median divided by that of the base. It is never inverted, whatever the figure."""
-
-    figure: str
-    times: float
-
-    @property
-    def is_worse(self) -> bool:
-        """Whether the system is worse than the base."""
-        return self.times < 1 if more_is_better(self.figure) else self.times > 1
+def turn_by_turn(system: Medians, base: Medians, figure: str) -> Ratio | None:
+    """A system's figure divided by that of the base, in the repeats of one run that both have."""
+    above, below = (
+        {one.repeat: _figures_of(one).get(figure) for one in side.measurements} for side in (system, base)
+    )
+    pairs = [(value, below.get(repeat)) for repeat, value in above.items()]
+    return paired([(value, other) for value, other in pairs if value is not None and other is not None])
 
 
-def ratio_to_base(system: Medians | None, base: Medians | None) -> Ratio | None:
-    """The ratio of the headline figure. None for the base itself, and if a side lacks the figure or has 0."""
-    if system is None or base is None or system is base:
-        return None
-    name = headline(base.shape)
-    above, below = system.figures.get(name), base.figures.get(name)
-    if above is None or below is None or not above.median or not below.median:
-        return None
-    return Ratio(name, above.median / below.median)
+def with_ratios(run: Run) -> Run:
+    """A run with the ratios of its other systems to the first one."""
+    loads = group(run.measurements)
+    bases = {load.shape: load for load in loads if load.subject == loads[0].subject}
+    ratios = [
+        StoredRatio(
+            subject=load.subject,
+            base=base.subject,
+            shape=load.shape,
+            figure=figure,
+            times=ratio.times,
+            interval=ratio.interval,
+            verdict=verdict_on(figure, ratio),
+        )
+        for load in loads
+        if (base := bases.get(load.shape)) is not None and base is not load
+        for figure in load.figures
+        if more_is_better(figure) is not None and (ratio := turn_by_turn(load, base, figure)) is not None
+    ]
+    return replace(run, ratios=ratios)
+
+
+def verdict_on(figure: str, ratio: Ratio) -> str:
+    """What a ratio proves of the system that is divided by the other."""
+    if not ratio.is_clear:
+        return "too few repeats" if ratio.interval is None else "no clear difference"
+    return BETTER if (ratio.times > 1) is more_is_better(figure) else WORSE
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,16 @@ from typing import Final
 
 import msgspec
 
-from quorate.bench.load.runs.medians import Failures, Medians, count_failures, group
+from quorate.bench.load.runs.medians import (
+    Failures,
+    Medians,
+    count_failures,
+    group,
+    headline,
+    turn_by_turn,
+    verdict_on,
+)
+from quorate.bench.load.runs.ratios import Ratio, paired
 from quorate.bench.load.runs.results import Failed, Measurement, Run, Shape, SubjectInfo
 from quorate.bench.load.runs.shapes import order
 
@@ -29,6 +38,8 @@ class Merged:
     by_load: Mapping[tuple[str, Shape], Medians]
     """By system and shape."""
     failed: Sequence[Failed]
+    run_numbers: Mapping[tuple[str, Shape], int]
+    """By system and shape: the run that has measured it."""
 
     @property
     def medians(self) -> list[Medians]:
@@ -58,6 +69,23 @@ class Merged:
         """The results of one load on one system."""
         return self.by_load.get((subject, shape))
 
+    def ratio(self, subject: str, shape: Shape) -> tuple[Ratio, str] | None:
+        """A system's headline figure divided by that of the base, and the verdict on it. None for the base
+        itself, and if a side lacks the figure or has 0."""
+        system, base, figure = self.find(subject, shape), self.find(self.base, shape), headline(shape)
+        if (
+            system is None
+            or base is None
+            or system is base
+            or figure not in system.figures.keys() & base.figures
+        ):
+            return None
+        if self.run_numbers[subject, shape] == self.run_numbers[self.base, shape]:
+            ratio = turn_by_turn(system, base, figure)
+            return None if ratio is None else (ratio, verdict_on(figure, ratio))
+        ratio = paired([(system.figures[figure].median, base.figures[figure].median)])
+        return None if ratio is None else (ratio, "they did not take turns")
+
     def of(self, workload: str) -> list[SubjectInfo]:
         """The systems with results or failures of a workload."""
         having = {subject for subject, shape in self._attempted if shape.workload == workload}
@@ -70,6 +98,7 @@ def merge(runs: Sequence[Run], base: str) -> Merged:
     subjects: dict[str, SubjectInfo] = {}
     measurements: list[Measurement] = []
     failed: list[Failed] = []
+    numbers: dict[tuple[str, Shape], int] = {}
     for number, run in enumerate(runs, 1):
         names = _names(number, run, subjects, [*measurements, *failed])
         for one in run.subjects:
@@ -80,6 +109,7 @@ def merge(runs: Sequence[Run], base: str) -> Merged:
         for taken in run.measurements:
             name = names.setdefault(taken.subject, taken.subject)
             subjects.setdefault(name, SubjectInfo(name=name, title=name))
+            numbers[name, taken.shape] = number
             measurements.append(msgspec.structs.replace(taken, subject=name))
         failed += [
             msgspec.structs.replace(one, subject=names.get(one.subject, one.subject)) for one in run.failed
@@ -88,7 +118,9 @@ def merge(runs: Sequence[Run], base: str) -> Merged:
     shown = sorted((one for one in subjects.values() if one.name in having), key=lambda one: one.name != base)
     missing = [one for one in subjects.values() if one.name not in having]
     by_load = {(one.subject, one.shape): one for one in group(measurements)}
-    return Merged(list(runs), base, subjects=shown, missing=missing, by_load=by_load, failed=failed)
+    return Merged(
+        list(runs), base, subjects=shown, missing=missing, by_load=by_load, failed=failed, run_numbers=numbers
+    )
 
 
 def _names(

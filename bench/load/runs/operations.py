@@ -9,6 +9,7 @@ from quorate.bench.load.runs.choices import Mixed, key_chooser, pair_chooser, va
 from quorate.bench.load.runs.loops import Operation
 from quorate.bench.load.runs.recording import batch_keys, key_name, key_names, value_of
 from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.runs.workloads import TRANSFERS
 from quorate.bench.load.targets.names import Prefixed, caller_name
 from quorate.bench.load.targets.preparation import ON_ENTRIES, Preparation
 from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, together
@@ -49,9 +50,9 @@ async def prepare(
             entries(client, shape) if shape.workload in ON_ENTRIES else client.sorted_map("bench-sorted")
         )
         await fill(shape, lambda keys: target.put_many({key: value() for key in keys}), most)
-    elif shape.workload == "transfer":
-        accounts = entries(client, shape, name=ACCOUNTS)
-        await fill(shape, lambda keys: accounts.put_many(dict.fromkeys(keys, 0)), _BARE_KEYS)
+    elif shape.workload in TRANSFERS:
+        balances = accounts_of(client, shape)
+        await fill(shape, lambda keys: balances.put_many(dict.fromkeys(keys, 0)), _BARE_KEYS)
     elif shape.workload == "counter":
         counter = client.counter("bench-count")
         await call(lambda: counter.set(0))
@@ -84,6 +85,13 @@ def entries(client: Openers, shape: Shape, read: ReadLevel = LINEARIZABLE, *, na
     return client.map(f"{name}-{partitions}", partitions=partitions, read=read)
 
 
+def accounts_of(client: Openers, shape: Shape) -> Map:
+    """The map of a transfer's balances."""
+    if shape.workload == "transfer-pinned":
+        return client.map(f"{ACCOUNTS}-pinned", pinned=True)
+    return entries(client, shape, name=ACCOUNTS)
+
+
 def operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str = "") -> Operation:
     """The call that a caller repeats. Raises KeyError for other workloads."""
     make = {
@@ -111,6 +119,7 @@ def operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str 
         "kv": _transact,
         "transaction": _change_three,
         "transfer": _transfer,
+        "transfer-pinned": _transfer,
     }
     if shape.workload == "sessions":
         return _session(url, shape, caller, prefix)
@@ -306,7 +315,8 @@ def _change_three(client: Openers, shape: Shape, caller: int) -> Operation:
 
 
 def _transfer(client: Openers, shape: Shape, caller: int) -> Operation:
-    accounts, next_pair = entries(client, shape, name=ACCOUNTS), pair_chooser(shape, caller)
+    accounts, next_pair = accounts_of(client, shape), pair_chooser(shape, caller)
+    is_spread = shape.workload == "transfer"
 
     async def transfer() -> None:
         payer, payee = pair = next_pair()
@@ -316,7 +326,7 @@ def _transfer(client: Openers, shape: Shape, caller: int) -> Operation:
                 await client.transact(
                     (accounts.compare_and_set, payer, had[payer], had[payer] - 1),
                     (accounts.compare_and_set, payee, had[payee], had[payee] + 1),
-                    across_groups=True,
+                    across_groups=is_spread,
                 )
                 return
             except NotApplied as error:

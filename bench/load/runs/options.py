@@ -8,11 +8,13 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorate.bench.load.runs.results import Shape
-from quorate.bench.load.runs.workloads import WORKLOADS
+from quorate.bench.load.runs.workloads import TRANSFERS, WORKLOADS
 
 DISTRIBUTIONS: Final = ("uniform", "zipfian")
 DATA_OPTIONS: Final = ("distribution", "read_share", "incompressible")
-OPTIONS: Final = (*DATA_OPTIONS, "processes")
+NATIVE_OPTIONS: Final = (*DATA_OPTIONS, "leases")
+"""Those of etcd's load generator in Go."""
+OPTIONS: Final = (*NATIVE_OPTIONS, "processes")
 """Fields of a shape."""
 DEFAULTS: Final = Shape(workload="", callers=1)
 PROCESSES_MAX: Final = 256
@@ -66,8 +68,12 @@ def check_options(shape: Shape) -> None:
         if name in given and shape.workload not in _ON_ENTRIES:
             remedy = f"choose from the workloads {', '.join(_ON_ENTRIES)}"
             raise ValueError(f"{flag(name)} does not apply to {shape.workload}; {remedy}")
-    if shape.workload == "transfer" and shape.keys < 2:
+    if shape.workload in TRANSFERS and shape.keys < 2:
         raise ValueError(f"--keys {shape.keys}: a transfer needs two keys; choose at least 2")
+    if shape.leases and (workload.holds or not workload.spreads):
+        raise ValueError(
+            f"--leases does not apply to {shape.workload}, which makes its own clients; leave it out"
+        )
     if not 1 <= processes <= PROCESSES_MAX:
         raise ValueError(f"--processes {processes}: expected 1 to {PROCESSES_MAX}")
     has_independent_callers = (workload.spreads or workload.at_rate) and not workload.holds

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.bench.harness.pages import document
 from quorate.bench.load.runs.elements import STYLE, origin, plots, swatch, table, text_cell, word_cell
-from quorate.bench.load.runs.medians import FAILED, Spread, ratio_to_base
+from quorate.bench.load.runs.medians import BETTER, FAILED, WORSE, Spread
 from quorate.bench.load.runs.merging import Merged
 from quorate.bench.load.runs.panels import panels
 from quorate.bench.load.runs.plots import Panel
@@ -17,6 +17,7 @@ from quorate.bench.load.runs.shapes import describe_loads, shared
 from quorate.bench.load.runs.summary import (
     describe_failures,
     describe_warnings,
+    explain_ratios,
     failure_totals,
     format_figure,
     format_ratio,
@@ -114,8 +115,8 @@ def _ratios(merged: Merged) -> str:
                 rows.append((word_cell(workload, "th"), word_cell(loads[shape]), *cells))
     base = escape(merged.base)
     return (
-        f"<h2>{base} beside each other system</h2><p>Each column's median divided by that of {base}; green "
-        "where the column's system is better. The notes above say what a system does not do.</p>"
+        f"<h2>{base} beside each other system</h2><p>{escape(explain_ratios(merged.base))} "
+        "The notes above say what a system does not do.</p>"
         + table(
             ["workload", word_cell("load", "th"), *(_system(merged, one) for one in merged.subjects)], rows
         )
@@ -123,12 +124,12 @@ def _ratios(merged: Merged) -> str:
 
 
 def _ratio(merged: Merged, subject: str, shape: Shape) -> str:
-    ratio = ratio_to_base(merged.find(subject, shape), merged.find(merged.base, shape))
-    failures = _failures(merged, subject, shape)
-    if ratio is None:
+    found, failures = merged.ratio(subject, shape), _failures(merged, subject, shape)
+    if found is None:
         return failures or DASH
-    text = escape(format_ratio(ratio, merged.base))
-    return f'<td class="{"open" if ratio.is_worse else "good"}">{text} {failures}</td>'
+    times, verdict = map(escape, format_ratio(*found, merged.base, shape))
+    style = {BETTER: "good", WORSE: "open"}.get(found[1], "")
+    return f'<td class="{style}">{times}<br><small>{verdict}</small> {failures}</td>'
 
 
 def _failures(merged: Merged, subject: str, shape: Shape) -> str:

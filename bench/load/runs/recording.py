@@ -137,6 +137,8 @@ class Seen:
     """The outcomes of the calls of a load."""
 
     latencies: Latencies = field(default_factory=Latencies)
+    delays: Latencies = field(default_factory=Latencies)
+    """At a rate: how late the load noticed that each call was due."""
     errors: int = 0
     last_error: Exception | None = None
     seconds: float = 0.0
@@ -196,8 +198,11 @@ class Seen:
         extra = {"given_up_calls": float(self.given_up)} if self.given_up else {}
         is_full = self.ended + self.given_up >= OPERATIONS_MAX
         early = [f"a load process stopped at its limit of {OPERATIONS_MAX:,} calls"] if is_full else []
+        late = latency_fields(histogram_of(self.delays.seconds)) if len(self.delays) else {}
         return msgspec.structs.replace(
             self.latencies.load(len(self.latencies), self.seconds, self.errors, self.cpu_seconds, extra),
+            late_p50_ms=late.get("p50_ms"),
+            late_p99_ms=late.get("p99_ms"),
             reasons=dict(self.reasons),
             kinds={
                 kind: Calls(operations=len(latencies), **latency_fields(histogram_of(latencies.seconds)))
@@ -368,6 +373,7 @@ class LoaderArguments:
         parser.add_argument("--read-share", type=float, default=DEFAULTS.read_share, help="in mixed (0.9)")
         parser.add_argument("--incompressible", action="store_true", help="write random bytes")
         parser.add_argument("--processes", type=int, default=1, help="processes that share the load (1)")
+        parser.add_argument("--leases", action="store_true", help="each client of etcd keeps a lease alive")
         parser.add_argument("--limit-preparation", action="store_true", help=argparse.SUPPRESS)
         parser.add_argument("--worker", type=int, help=argparse.SUPPRESS)
         given = parser.parse_args(arguments)
@@ -462,7 +468,7 @@ def on_interrupt(action: Callable[[], object]) -> Iterator[None]:
 def conclude(name: str, make: Callable[[], Load], failures: tuple[type[BaseException], ...] = ()) -> None:
     """Makes a load and prints the result. An expected failure ends the process with one line instead."""
     try:
-        load = make()
+        load = make().with_pause_warnings()
     except BaseException as error:
         if any(isinstance(cause, KeyboardInterrupt) for cause in causes(error)):
             say(f"{name}: interrupted without a result")

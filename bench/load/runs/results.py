@@ -40,6 +40,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     """Whether values are random bytes. Otherwise they repeat one letter."""
     processes: int = 1
     """Load processes, which divide the callers, the clients and the rate among them."""
+    leases: bool = False
+    """Whether each client of etcd keeps a lease alive. Quorate's clients always keep their sessions alive."""
 
 
 class Interval(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -81,6 +83,10 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     p99_ms: Duration
     p999_ms: float | None = None
     longest_ms: Duration
+    late_p50_ms: Duration | None = None
+    """At a rate: how late the load generator noticed that a call was due, as when its process pauses or waits
+    for a CPU. Latencies include that. None if it is not measured, like ``late_p99_ms``."""
+    late_p99_ms: Duration | None = None
     cpu_seconds: float | None = None
     """CPU time of the process during the measurement."""
     peak_mb: float | None = None
@@ -97,6 +103,18 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     """Reasons to distrust the figures: the load itself was the bottleneck, or it was interrupted."""
     began_at: float | None = None
     """The Unix time at which the measurement began."""
+
+    def with_pause_warnings(self) -> Load:
+        """Adds a warning for each latency of which the load generator's own delay is half or more."""
+        found = [
+            f"the load's own pauses explain half or more of {name}; give it more CPUs or --processes"
+            for name, late, latency in (
+                ("p50", self.late_p50_ms, self.p50_ms),
+                ("p99", self.late_p99_ms, self.p99_ms),
+            )
+            if late and late >= latency / 2
+        ]
+        return structs.replace(self, warnings=list(dict.fromkeys(self.warnings + found)))
 
 
 class Cost(msgspec.Struct, frozen=True, kw_only=True):
@@ -149,6 +167,20 @@ class Failed(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
 
 
+class StoredRatio(msgspec.Struct, frozen=True, kw_only=True):
+    """A system's figure divided by that of the base, for programs that read the file; see ``ratios.py``."""
+
+    subject: str
+    base: str
+    shape: Shape
+    figure: str
+    times: float
+    interval: tuple[float, float] | None
+    """With 95 % confidence."""
+    verdict: str
+    """Of ``subject``: ``better``, ``worse``, ``no clear difference`` or ``too few repeats``."""
+
+
 class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
     """The host that a measurement ran on. Files of results call it ``machine``."""
 
@@ -182,6 +214,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     failed: list[Failed] = []
     max_p99_ms: float | None = None
     """The limit, if the run searches for the highest rate that keeps p99 below it."""
+    ratios: list[StoredRatio] = []
 
 
 def write(run: Run, path: Path) -> None:

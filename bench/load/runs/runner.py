@@ -18,6 +18,7 @@ from typing import Final, Protocol
 import msgspec
 
 from quorate.bench.harness.launcher import Child, a_directory
+from quorate.bench.load.runs.medians import with_ratios
 from quorate.bench.load.runs.plan import START_S, ClusterPlan, Plan, Step
 from quorate.bench.load.runs.progress import PROGRESS
 from quorate.bench.load.runs.recording import BEGUN, ENDED
@@ -177,7 +178,7 @@ class Runner:
             self.run.failed.append(result)
         else:
             self.run.measurements.append(result)
-        write(self.run, self._path)
+        write(with_ratios(self.run), self._path)
         self._follower.ended(result)
 
     def _measure(self, step: Step, cluster: Cluster) -> Measurement | Failed:
@@ -295,7 +296,7 @@ def run_load(
             silent = f"the load exited with code {code}"
             raise StepFailed(child.last_words() if child.said().strip() else silent)
     try:
-        return msgspec.json.decode(output.last, type=Load)
+        return msgspec.json.decode(output.last, type=Load).with_pause_warnings()
     except msgspec.DecodeError:
         raise StepFailed("the load printed no result") from None
 

@@ -46,6 +46,7 @@ DIMENSIONS: Final = (
     Dimension(
         "incompressible", "values", lambda is_random: "incompressible" if is_random else "compressible"
     ),
+    Dimension("leases", "leases", lambda has_leases: "with leases" if has_leases else "without leases"),
     Dimension("processes", "load processes", lambda count: f"{count} process{'es' if count > 1 else ''}"),
 )
 """All but the workload."""

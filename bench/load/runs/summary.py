@@ -13,18 +13,20 @@ from rich.table import Table
 from rich.text import Text
 
 from quorate.bench.load.runs.medians import (
+    BETTER,
     FIGURES,
     P50,
     P99,
     SERVER_CPU,
     THROUGHPUT,
+    WORSE,
     Failures,
     Medians,
-    Ratio,
     Spread,
-    ratio_to_base,
+    headline,
 )
 from quorate.bench.load.runs.merging import Merged, merge
+from quorate.bench.load.runs.ratios import REPEATS_MIN, Ratio
 from quorate.bench.load.runs.results import Run, Shape
 from quorate.bench.load.runs.shapes import describe, describe_loads, shared, stated, varying
 from quorate.bench.load.runs.workloads import HOLDING
@@ -78,9 +80,24 @@ def format_spread(spread: Spread, unit: str = "", format: Callable[[float], str]
     return f"{format(spread.median)}{unit}" + (f" ({low}–{high})" if low != high else "")
 
 
-def format_ratio(ratio: Ratio, base: str) -> str:
-    """Like ``2.50× quorate's ops/s``."""
-    return f"{format_figure(ratio.times)}× {base}'s {ratio.figure.removesuffix(' ms')}"
+def format_interval(ratio: Ratio) -> str:
+    """Like ``2.10–3.00``; empty if there is none."""
+    return "–".join(map(format_figure, ratio.interval or ()))
+
+
+def format_ratio(ratio: Ratio, verdict: str, base: str, shape: Shape) -> list[str]:
+    """Like ``2.50× quorate's ops/s`` and ``2.10–3.00: better``."""
+    times = f"{format_figure(ratio.times)}× {base}'s {headline(shape).removesuffix(' ms')}"
+    return [times, ": ".join(filter(None, (format_interval(ratio), verdict)))]
+
+
+def explain_ratios(base: str) -> str:
+    """The legend of ratios."""
+    return (
+        f"× is the column's figure divided by that of {base} in the same repeat, as a geometric mean."
+        f" Its 95 % interval needs {REPEATS_MIN} repeats, and more make it narrower. If it contains 1, there"
+        " is no clear difference."
+    )
 
 
 def describe_failures(failures: Failures) -> str:
@@ -122,8 +139,9 @@ def _where(subject: str, shape: Shape) -> str:
 def _cell(merged: Merged, subject: str, shape: Shape) -> Text:
     medians = merged.find(subject, shape)
     lines = [Text(line) for line in _figures(medians)] if medians else []
-    if ratio := ratio_to_base(medians, merged.find(merged.base, shape)):
-        lines.append(Text(format_ratio(ratio, merged.base), style="yellow" if ratio.is_worse else "green"))
+    if (found := merged.ratio(subject, shape)) is not None:
+        style = {BETTER: "green", WORSE: "yellow"}.get(found[1], "")
+        lines += [Text(line, style=style) for line in format_ratio(*found, merged.base, shape)]
     lines += [Text(total, style="bold red") for total in failure_totals(merged, subject, shape)]
     return Text("\n").join(lines) if lines else Text("–")
 
@@ -146,7 +164,7 @@ def _legend(merged: Merged) -> Iterator[str]:
         " Medians of the repeats (lowest–highest). Failures are totals of all repeats."
     )
     if len(merged.subjects) > 1 and merged.subjects[0].name == merged.base:
-        yield f"× is the column's median divided by that of {merged.base}."
+        yield explain_ratios(merged.base)
     if HOLDING.intersection(merged.workloads):
         yield (
             "Lock holders: servers_cores and per_client_bytes are those of all servers together while the"

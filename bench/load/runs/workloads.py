@@ -161,6 +161,10 @@ WORKLOADS: Final[dict[str, Workload]] = {
         " transaction that checks both; a conflict starts it again",
         unit="transfers",
     ),
+    "transfer-pinned": Workload(
+        title="a transfer, with all keys in one group: a pinned map on Quorate, and as always on etcd",
+        unit="transfers",
+    ),
     "fanout": Workload(
         title="an event reaches one of 1,000 watchers, each with its own connection; callers are writers, and"
         " a latency is that of a put until the last watcher has its event",
@@ -219,6 +223,7 @@ WORKLOADS: Final[dict[str, Workload]] = {
     ),
 }
 """By name. Results of a workload with ``load`` are kept under that name."""
+TRANSFERS: Final = ("transfer", "transfer-pinned")
 HOLDING: Final = frozenset(name for name, kind in WORKLOADS.items() if kind.holds)
 HOLDING_MODULE: Final = "quorate.bench.fleet"
 """The load generator for the workloads in ``HOLDING``."""

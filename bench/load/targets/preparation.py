@@ -17,6 +17,7 @@ from quorate.bench.harness.arguments import show
 from quorate.bench.load.runs.progress import PROGRESS
 from quorate.bench.load.runs.recording import KEY_BYTES, LoaderArguments, LoadFailed, key_names
 from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.runs.workloads import TRANSFERS
 
 ANSWER_SECONDS: Final = 15.0
 """The timeout of one call. It allows for a failover."""
@@ -26,7 +27,7 @@ TASKS_WAITING: Final = 10_000
 """Tasks that wait in a work queue all the time."""
 ON_ENTRIES: Final = ("write", "read", "read-sequential", "mixed", "sessions")
 """Workloads that share the map of all entries."""
-_WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sorted-set", "kv", "transfer")
+_WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sorted-set", "kv", *TRANSFERS)
 
 
 def prepared_keys(shape: Shape) -> int:

@@ -11,7 +11,6 @@ import msgspec
 
 from quorate.bench.load.runs.adding import add_runs
 from quorate.bench.load.runs.compare import (
-    REPEATS_MIN,
     THRESHOLD,
     Compared,
     Comparison,
@@ -23,6 +22,7 @@ from quorate.bench.load.runs.compare import (
 )
 from quorate.bench.load.runs.medians import FAILED_REPEATS, FAILURE_FIGURES, THROUGHPUT, Spread
 from quorate.bench.load.runs.merging import BASE, merge
+from quorate.bench.load.runs.ratios import REPEATS_MIN
 from quorate.bench.load.runs.results import Run, Shape, keep_json, read
 from quorate.bench.load.runs.shapes import describe_loads
 from quorate.bench.load.runs.summary import format_figure, show_here
@@ -87,7 +87,7 @@ def compare(
     new
         A later results file.
     threshold
-        Ignore changes of a median that are smaller than this.
+        Ignore changes that are smaller than this.
     base
         With one run: compare this system with each other system of the run.
     changed
@@ -240,9 +240,14 @@ def _show(
     if format in ("json", "jsonl"):
         verdicts = {str(verdict): len(found.of(verdict)) for verdict in Verdict}
         alone = [msgspec.to_builtins(one) for one in found.alone]
-        write_answer(format, {"verdicts": verdicts, "notes": found.notes, "figures": rows, "alone": alone})
+        whole = {"verdicts": verdicts, "notes": found.notes, "figures": rows, "alone": alone}
+        write_answer(format, {**whole, "confidence": found.confidence})
         return
-    write_rows(format, _columns(base), [row for row in rows if not changed or row["verdict"] in _CHANGED])
+    write_rows(
+        format,
+        _columns(base, found.confidence),
+        [row for row in rows if not changed or row["verdict"] in _CHANGED],
+    )
     if format == "table":
         for text in (*_alone(found.alone, loads), *found.notes, counts(found)):
             write_line(printable(text))
@@ -258,6 +263,7 @@ def _row(line: Compared, load: str) -> dict[str, Any]:
         "old": _side(line.figure, line.old),
         "new": _side(line.figure, line.new),
         "change": line.change,
+        "ratio": line.ratio and {"times": line.ratio.times, "interval": line.ratio.interval},
         "verdict": str(line.verdict),
     }
 
@@ -280,7 +286,7 @@ def _alone(alone: Iterable[Unmatched], loads: Mapping[Shape, str]) -> Iterator[s
         yield f"only {side}: {subject}, {workload}: {'; '.join(where)}: {what}"
 
 
-def _columns(base: str | None) -> Columns:
+def _columns(base: str | None, confidence: float) -> Columns:
     peer, theirs, ours = (None, None, None) if base is None else ("peer", "the peer's", f"{base}'s")
     return (
         "workload",
@@ -291,7 +297,15 @@ def _columns(base: str | None) -> Columns:
         Column("new", _with_noise, ours),
         Column("change", _change),
         "verdict",
+        Column("ratio", _with_interval, f"ratio, with its {100 * confidence:.0f} % interval"),
     )
+
+
+def _with_interval(ratio: dict[str, Any] | None) -> str:
+    if ratio is None:
+        return ""
+    ends = "–".join(map(format_figure, ratio["interval"] or ()))
+    return format_figure(ratio["times"]) + (f" ({ends})" if ends else "")
 
 
 def _with_noise(side: dict[str, Any]) -> str:

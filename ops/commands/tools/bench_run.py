@@ -106,6 +106,7 @@ def run(
     distribution: Literal["uniform", "zipfian"] = "uniform",
     read_share: Share = DEFAULTS.read_share,
     incompressible: Flag = False,
+    leases: Flag = False,
     processes: Positive = 1,
     nodes: Positive = _NODES,
     tls: bool = False,
@@ -137,8 +138,8 @@ def run(
     workloads
         The workloads: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, counter-map,
-        multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, fanout, sessions, recovery,
-        values, hold, hold-kill or hold-restart.
+        multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, transfer-pinned, fanout,
+        sessions, recovery, values, hold, hold-kill or hold-restart.
     callers
         Number of concurrent calls. Default: depends on the workload.
     clients
@@ -157,7 +158,7 @@ def run(
     warm_up
         Duration of the same load before each measurement.
     repeats
-        How many times to repeat all measurements.
+        How many times to repeat all measurements. The ratio of two systems gets an interval from 3 on.
     groups
         Number of data groups, for systems that have them. auto: one for each node.
     value_bytes
@@ -172,6 +173,9 @@ def run(
         Share of reads in the workload mixed, like 0.95 or 95%.
     incompressible
         Write random bytes in those workloads, instead of one repeated letter.
+    leases
+        Give each client of etcd a lease of 10 s to keep alive, as each client of Quorate does with its
+        session.
     processes
         Divide the callers, the clients and the rate among this many load processes, which start together.
     nodes
@@ -249,6 +253,7 @@ def run(
                 distribution=distribution,
                 read_share=read_share,
                 incompressible=incompressible,
+                leases=leases,
                 processes=processes,
             )
             wanted = with_options(wanted, options, default_callers=not callers and not clients)

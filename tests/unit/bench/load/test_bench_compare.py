@@ -124,8 +124,8 @@ def test_the_threshold_can_be_chosen() -> None:
     assert judge("ops/s", old, new, 0.2) is Verdict.SAME
 
 
-@pytest.mark.parametrize(("repeats", "most"), [(3, 0.045), (4, 0.012), (5, 0.004)])
-def test_few_unchanged_figures_pass_as_changed(repeats: int, most: float) -> None:
+@pytest.mark.parametrize("repeats", [3, 4, 5])
+def test_few_unchanged_figures_pass_as_changed(repeats: int) -> None:
     draw = Random(repeats)
     trials = 4000
 
@@ -133,14 +133,14 @@ def test_few_unchanged_figures_pass_as_changed(repeats: int, most: float) -> Non
         return spread(*(draw.gauss(100, 20) for _ in range(repeats)))
 
     false = sum(judge("ops/s", taken(), taken(), 0.0) is not Verdict.SAME for _ in range(trials))
-    assert false / trials < most
+    assert false / trials < 0.013
 
 
 def test_a_change_of_five_times_the_noise_is_found() -> None:
     draw = Random(1)
     found = 0
     for _ in range(300):
-        old, new = (spread(*(draw.gauss(mean, 2) for _ in range(3))) for mean in (100, 90))
+        old, new = (spread(*(draw.gauss(mean, 2) for _ in range(4))) for mean in (100, 90))
         found += judge("ops/s", old, new) is Verdict.WORSE
     assert found / 300 > 0.9
 

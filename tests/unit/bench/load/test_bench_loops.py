@@ -214,6 +214,24 @@ async def test_a_load_warns_if_it_is_the_bottleneck(
     assert (await drive([linger] * callers, 10.0, 1.0)).warnings == warnings
 
 
+@pytest.mark.parametrize("culprit", ["load", "server"])
+async def test_a_load_warns_only_if_its_own_pause_explains_a_latency(culprit: str, clock: MockClock) -> None:
+    server, calls = Stalling(after=0.1, seconds=0.2 if culprit == "server" else 0), []
+
+    async def call() -> None:
+        calls.append(None)
+        if culprit == "load" and len(calls) == 20:
+            clock.jump(0.2)
+        await server.answer()
+
+    load = (await drive([call] * 64, RATE, 1.0)).load().with_pause_warnings()
+    assert load.p99_ms > 150
+    assert (load.late_p99_ms > 150) is (culprit == "load")
+    assert any("own pauses explain half or more of p99" in one for one in load.warnings) is (
+        culprit == "load"
+    )
+
+
 async def test_the_start_and_exit_of_idle_callers_are_not_measured(clock: MockClock) -> None:
     class SlowTasks(trio.abc.Instrument):
         def before_task_step(self, task: trio.lowlevel.Task) -> None:

@@ -117,6 +117,29 @@ def test_a_second_of_writes_on_the_real_servers(subject: Subject, nodes: int, tm
 
 @pytest.mark.cluster
 @pytest.mark.parametrize("name", ["etcd", "etcd-native"])
+def test_each_client_of_etcd_keeps_a_lease_if_asked_and_measures_its_own_delay(
+    name: str, tmp_path: Path
+) -> None:
+    subject = BY_NAME[name]
+    if (reason := subject.missing()) is not None:
+        pytest.skip(reason)
+    cluster = subject.start(tmp_path / "cluster", 1, 1)
+    try:
+        shape = Shape(workload="write", callers=5, clients=5, nodes=1, rate=20, leases=True)
+        # Longer than a lease lasts without renewals.
+        printed = subprocess.check_output(
+            subject.load(cluster, shape, 12, 0.0), env=environment(), timeout=90
+        )
+        leases = ask(f"http://{cluster.target}/v3/lease/leases", {})["leases"]
+    finally:
+        cluster.stop()
+    load = msgspec.json.decode(printed.splitlines()[-1], type=Load)
+    assert len(leases) == 5
+    assert 0 < load.late_p50_ms <= load.late_p99_ms
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("name", ["etcd", "etcd-native"])
 def test_conflicting_transfers_on_etcd_keep_the_sum_and_count_only_commits(name: str, tmp_path: Path) -> None:
     subject = BY_NAME[name]
     if (reason := subject.missing()) is not None:

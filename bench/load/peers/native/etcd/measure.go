@@ -23,6 +23,8 @@ type load struct {
 	P99        float64            `json:"p99_ms"`
 	P999       float64            `json:"p999_ms"`
 	Longest    float64            `json:"longest_ms"`
+	LateP50    float64            `json:"late_p50_ms,omitempty"`
+	LateP99    float64            `json:"late_p99_ms,omitempty"`
 	CPU        float64            `json:"cpu_seconds"`
 	Extra      map[string]float64 `json:"extra"`
 	Reasons    map[string]int     `json:"reasons,omitempty"`
@@ -63,6 +65,7 @@ const (
 type seen struct {
 	sync.Mutex
 	latencies []time.Duration
+	delays    []time.Duration // How late the callers woke up for calls that were due.
 	kinds     map[string][]time.Duration
 	reasons   map[string]int
 	errors    int
@@ -84,6 +87,12 @@ func (s *seen) add(kind string, latency time.Duration, err error) {
 	if kind != "" {
 		s.kinds[kind] = append(s.kinds[kind], latency)
 	}
+}
+
+func (s *seen) wokeLate(delay time.Duration) {
+	s.Lock()
+	defer s.Unlock()
+	s.delays = append(s.delays, delay)
 }
 
 // after returns the interval from the end of a series until now, which is end.
@@ -179,6 +188,8 @@ func (s *seen) load(pace *pace, series []part, cpu float64) (load, error) {
 	measured := figures(s.latencies)
 	measured.Seconds, measured.Errors, measured.CPU = elapsed, s.errors, cpu
 	measured.Series, measured.Reasons, measured.Kinds = series, s.reasons, map[string]part{}
+	late := partOf(s.delays)
+	measured.LateP50, measured.LateP99 = late.P50, late.P99
 	for kind, latencies := range s.kinds {
 		measured.Kinds[kind] = partOf(latencies)
 	}
@@ -198,6 +209,7 @@ func repeat(ctx context.Context, one call, pace *pace, found *seen) {
 		if due.After(now) {
 			select {
 			case <-time.After(due.Sub(now)):
+				found.wokeLate(time.Since(due))
 			case <-pace.interrupted:
 				return
 			}

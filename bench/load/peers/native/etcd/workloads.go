@@ -32,6 +32,7 @@ var workloads = map[string]maker{
 	"lock-contended":  locks(func(int) int { return 0 }),
 	"sessions":        sessions,
 	"transfer":        transfers,
+	"transfer-pinned": transfers,
 }
 
 // special has the workloads that are more than repeated calls.
@@ -56,7 +57,7 @@ func names() []string {
 func prepare(ctx context.Context, client *clientv3.Client, s shape) error {
 	batch := max(1, min(100, 1_000_000/(s.valueBytes+64)))
 	value := s.nextValue
-	if s.workload == "transfer" {
+	if s.workload == "transfer" || s.workload == "transfer-pinned" {
 		value = func() string { return "0" }
 	}
 	for low := 0; low < s.keys; low += batch {

@@ -1,0 +1,80 @@
+"""The ratio of two systems or runs, with the interval that their repeats support.
+
+Noise on a shared host multiplies a figure, so all of this works on logarithms, with Student's t. Systems that
+took turns are compared repeat by repeat, which cancels a drift in the host's speed. Others get Welch's test.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from statistics import fmean, variance
+from typing import Final, NamedTuple
+
+REPEATS_MIN: Final = 3
+"""Fewer give no interval."""
+USUAL: Final = 0.95
+STRICT: Final = 0.99
+_DEGREES: Final = (2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 15, 20, 30, 60)
+_T: Final = {
+    USUAL: (4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.179, 2.131, 2.086, 2.042, 2.000),
+    STRICT: (
+        9.925,
+        5.841,
+        4.604,
+        4.032,
+        3.707,
+        3.499,
+        3.355,
+        3.250,
+        3.169,
+        3.055,
+        2.947,
+        2.845,
+        2.750,
+        2.660,
+    ),
+}
+"""By confidence: the two-sided quantiles of t for these degrees of freedom."""
+
+
+class Ratio(NamedTuple):
+    """One side divided by the other, as a geometric mean. It is never inverted, whatever the figure."""
+
+    times: float
+    interval: tuple[float, float] | None = None
+    """None with too few repeats."""
+
+    @property
+    def is_clear(self) -> bool:
+        """Whether there is an interval, and it does not contain 1."""
+        return self.interval is not None and not self.interval[0] <= 1 <= self.interval[1]
+
+
+def paired(pairs: Sequence[tuple[float, float]]) -> Ratio | None:
+    """The first of each pair divided by the second. None without pairs, or if a value is not above 0."""
+    if not pairs or min(map(min, pairs)) <= 0:
+        return None
+    logs = [math.log(above / below) for above, below in pairs]
+    if len(logs) < REPEATS_MIN:
+        return Ratio(math.exp(fmean(logs)))
+    return _ratio(fmean(logs), variance(logs) / len(logs), len(logs) - 1, USUAL)
+
+
+def unpaired(above: Sequence[float], below: Sequence[float], confidence: float) -> Ratio | None:
+    """The same for repeats that did not take turns. It knows nothing of a drift between the two sides."""
+    if min(*above, *below) <= 0:
+        return None
+    sides = [[math.log(value) for value in side] for side in (above, below)]
+    centre = fmean(sides[0]) - fmean(sides[1])
+    if min(map(len, sides)) < REPEATS_MIN:
+        return Ratio(math.exp(centre))
+    errors = [variance(side) / len(side) for side in sides]
+    weights = sum(error**2 / (len(side) - 1) for error, side in zip(errors, sides, strict=True))
+    return _ratio(centre, sum(errors), round(sum(errors) ** 2 / weights) if weights else 2, confidence)
+
+
+def _ratio(centre: float, squared_error: float, degrees: int, confidence: float) -> Ratio:
+    t = min(t for listed, t in zip(_DEGREES, _T[confidence], strict=True) if listed <= degrees)
+    margin = min(t * math.sqrt(squared_error), 100)  # More would overflow, and means the same.
+    return Ratio(math.exp(centre), (math.exp(centre - margin), math.exp(centre + margin)))
