@@ -77,9 +77,11 @@ class CallTimeout:
             call.waiters.clear()
 
     async def _look_on(self) -> None:
+        pause, now = max(self._seconds / _LOOKS, _PAUSE_SECONDS_MIN), 0.0
         while self._calls:
-            await trio.sleep(max(self._seconds / _LOOKS, _PAUSE_SECONDS_MIN))
-            for call in self._overdue(trio.current_time()):
+            await trio.sleep(pause)
+            now += pause  # Not the clock's time: after a pause of this process, answers may still be unread.
+            for call in self._overdue(now):
                 self._cancel(call)
         self._is_looking = False
 

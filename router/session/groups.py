@@ -71,7 +71,7 @@ class GroupSession(Pace):
         self.own: Final[Registration] = self._former_moves.own
         """The registration that the client made with this group, as opposed to those that came with moved
         slots."""
-        self._only_own: Final = [self.own]
+        self._only_own: Final[list[Registration]] = [self.own]
         self.joins: Final = Joins(group, context, self, self.own)
         self.moved_in: Final = self._former_moves.moved_in
         """Below level 8: the registrations that came with slots, by slot."""

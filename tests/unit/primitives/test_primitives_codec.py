@@ -472,7 +472,7 @@ def test_flat_envelopes_have_the_bytes_that_cbor2_gives_them(items: list[Any]) -
 
 @given(st.lists(st.recursive(st.integers(-(2**63), 2**64 - 1), st.lists, max_leaves=30), max_size=4))
 def test_envelopes_with_inner_lists_have_the_bytes_that_cbor2_gives_them(items: list[Any]) -> None:
-    assert pack(items) == cbor2.dumps(items, canonical=True)
+    assert pack(items) == dumps(items, canonical=True)
 
 
 @given(FLAT, st.data())
