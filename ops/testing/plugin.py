@@ -10,6 +10,7 @@ import inspect
 import os
 import re
 import secrets
+import sys
 import threading
 from collections.abc import AsyncIterator, Generator, Iterator
 from functools import partial
@@ -36,7 +37,11 @@ _PLAIN: Final = pytest.StashKey[set[str]]()
 def quorate_cluster() -> Iterator[Cluster]:
     """A cluster of three nodes, a quorate.testing.Cluster. It serves all tests of the session, or of an xdist
     worker. Nodes that a test stops, freezes or cuts off are back for the next one."""
-    from quorate.testing import cluster
+    if sys.platform == "win32":
+        pytest.fail(
+            "nodes run only on Linux and macOS; run these tests in WSL 2 or in a container", pytrace=False
+        )
+    from quorate.ops.testing.cluster import cluster
 
     with cluster() as running:
         yield running
