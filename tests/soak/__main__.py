@@ -10,7 +10,7 @@ The run exits with code 1, and keeps its logs, unless all of this holds:
 
 - The checker finds every history valid, and every kind of client makes progress after every event.
 - No process ends by itself or logs a traceback, and all replicas are equal at the end.
-- Memory, descriptors and disk level off. That is judged only in runs of an hour or more.
+- Anonymous memory, descriptors and disk level off. That is judged only in runs of an hour or more.
 - The last backup restores whole.
 
 It needs Linux, a C compiler, Go, Maven and a JDK. The nodes run the Quorate that this Python has installed.

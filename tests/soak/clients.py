@@ -38,6 +38,7 @@ from tests.languages.histories.watchers import WATCHED, Watcher, watched_by_pyth
 from tests.soak.etcd import Gateway
 from tests.soak.findings import Findings
 from tests.soak.hosts import SESSION_S, Hosts, family
+from tests.soak.orders import Orders, Orders2
 
 ROUND_S: Final = 20.0
 KEPT: Final = 4
@@ -187,6 +188,38 @@ class Holder(Rounds):
         if not self._grant.remaining():
             self.findings.add("the lock holder has lost its lock")
             self._grant = self._lock.acquire(timeout=2 * GUARD_S)
+
+
+class Machines(Rounds):
+    """State machines with ``version=``, one after the other. Each is upgraded in the middle of its calls."""
+
+    CALLS: Final = 40
+
+    def __init__(self, scene: Scene) -> None:
+        super().__init__(scene)
+        self._client = self.connect("orders")
+        self._calls = 0
+
+    def successes(self) -> dict[str, int]:
+        return {"state machine": self._calls} if self._calls else {}
+
+    def play(self, number: int) -> None:
+        machine, before = divmod(self._calls, self.CALLS)
+        orders = self._client.machine(f"orders-{machine}", kind=Orders if before < self.CALLS / 2 else Orders2)
+        try:
+            orders.call("add", before // 3, 1, timeout=GUARD_S)
+        except quorate.UpgradeNeeded:
+            if self._calls:
+                raise
+            return  # The cluster is not upgraded yet.
+        self._calls += 1
+        total = orders.ask("total", timeout=GUARD_S)
+        assert total == before + 1, f"orders-{machine} has {total} after {before + 1} calls"
+        if not before and machine > KEPT:
+            self._client.machine(f"orders-{machine - KEPT}").delete(timeout=GUARD_S)
+
+    def finish(self) -> None:
+        assert self._calls > self.CALLS / 2, "no state machine was upgraded"
 
 
 class _SlowCaller(Caller):
@@ -391,4 +424,4 @@ class Tasks(Rounds):
         self.findings.add(*(f"task {one} ran {runs[one]} times" for one in self._sent if runs[one] != 1))
 
 
-KINDS: Final = (Languages, Tasks, Holder, Python, Etcd)
+KINDS: Final = (Languages, Tasks, Holder, Machines, Python, Etcd)

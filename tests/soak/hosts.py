@@ -154,6 +154,7 @@ class Hosts:
         # The previous release's archive has no workloads.
         imports = "from quorate import StateMachine, StateTable, command, query\n"
         (self.folder / "tally.py").write_text(imports + inspect.getsource(Tally))
+        shutil.copy(Path(__file__).with_name("orders.py"), self.folder)
         self.certs.mkdir()
         self.run("cert", "ca", "--dir", self.authority)
         self.install(self.authority / "ca.crt")
@@ -187,6 +188,8 @@ class Hosts:
             "cache-mib": 24,  # So that the caches are full early, and cannot pass for a leak.
         }
         words = [word for flag, value in flags.items() for word in (f"--{flag}", str(value))]
+        if self.code[name] == CODE:
+            words += ["--machine", "orders"]
         self.running[name] = NodeProcess(
             [*words, *self.entry[name]],
             self.folder / f"{data or name}.log",

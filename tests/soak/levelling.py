@@ -10,8 +10,6 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from tests.gate.memory import _resident_mib
-
 JUDGED_FROM_S: Final = 3600.0
 """Histories fill for 15 minutes, and so do caches and write buffers. Shorter runs cannot level off."""
 ALLOWED: Final = {
@@ -24,6 +22,11 @@ ALLOWED: Final = {
 """By unit, the growth that passes for noise: a share, and an amount on top of it. A column family collects 8
 tables before it compacts them, in each of a host's two stores. That would hide a leak of sockets, or pass for
 one, so tables do not count as descriptors."""
+
+
+def _anonymous_mib(pid: int) -> float:
+    """Leaves out the pages of mapped files. They grow as rare code runs, and the kernel can drop them."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0]) / 1024
 
 
 def _open_files(pid: int) -> Iterator[str]:
@@ -48,7 +51,7 @@ class Measurements:
 
     def add_processes(self, what: str, at_s: float, pids: Iterable[int]) -> None:
         with suppress(FileNotFoundError, ProcessLookupError, IndexError):  # One of them has just ended.
-            used = [(_resident_mib(pid), [*_open_files(pid)]) for pid in pids]
+            used = [(_anonymous_mib(pid), [*_open_files(pid)]) for pid in pids]
             self.add(what, "MiB of memory", at_s, sum(memory for memory, _ in used))
             files = [file for _, files in used for file in files]
             # The name of a deleted table ends in "(deleted)", so such a leak counts as descriptors.

@@ -6,6 +6,7 @@ import mmap
 import os
 from itertools import islice
 from random import Random
+from tempfile import TemporaryFile
 
 import pytest
 
@@ -89,6 +90,19 @@ def test_the_samples_see_memory_descriptors_and_files(tmp_path):
     assert growth["descriptors"] > 10
     assert growth["open tables"] == 2
     assert growth["MiB on disk"] == 32
+
+
+@pytest.mark.skipif(not os.path.isdir("/proc/self/fd"), reason="needs Linux")
+def test_the_pages_of_a_mapped_file_do_not_count_as_memory():
+    measured = Measurements()
+    with TemporaryFile() as file:
+        file.truncate(64 << 20)
+        measured.add_processes("n1", 2, [os.getpid()])
+        with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as pages:
+            assert not any(pages[:: mmap.PAGESIZE])
+            measured.add_processes("n1", 3, [os.getpid()])
+    *_, before, after = measured.quarters(4)["n1", "MiB of memory"]
+    assert after - before < 32
 
 
 def test_the_first_cycle_has_every_event_and_upgrades_in_order():
