@@ -35,7 +35,7 @@ from quorate.shards.storage.database.journal import (
     UNFINISHED,
     Incompatible,
     JournalError,
-    Look,
+    JournalState,
     NoJournal,
     Record,
     finish,
@@ -122,15 +122,15 @@ def restore(
     return summary, restored
 
 
-def _unused(journal: PostgresJournal) -> Look:
+def _unused(journal: PostgresJournal) -> JournalState:
     """The journal of an unfinished restore. Raises Failure if the schema has a cluster."""
-    look = finish(journal.look())
-    if look.head.base:
+    state = finish(journal.look())
+    if state.head.base:
         raise Failure(
-            f"the schema {journal.schema} has cluster {look.head.cluster.hex()} already: choose another "
+            f"the schema {journal.schema} has cluster {state.head.cluster.hex()} already: choose another "
             f"--database-schema, or stop its processes and delete it with {journal.removal}"
         )
-    return look
+    return state
 
 
 def recover(
@@ -145,10 +145,10 @@ def recover(
     confirms. Raises Failure."""
     with _workplace(url, schema) as place:
         journal = place.journal
-        look = _quiet(journal)
+        state = _quiet(journal)
         follower = Follower(journal, place)
-        while follower.last is None or follower.last.seq < look.head.seq:
-            if not finish(follower.follow(look.head)):
+        while follower.last is None or follower.last.seq < state.head.seq:
+            if not finish(follower.follow(state.head)):
                 raise Failure("the journal has no whole copy: run `quorate snapshot restore` again")
         cache = follower.cache
         if cache is None or not follower.is_whole:
@@ -157,7 +157,7 @@ def recover(
         if not cache.store.replicas():
             raise Failure(f"the cluster has never served: delete it with {journal.removal}")
         survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S), seals=seals)
-        _describe(look)
+        _describe(state)
         if survivor.state.access.tokens:
             notice("tokens that were revoked since then are valid again; check `quorate token ls` afterwards")
         if survivor.state.level < LEVEL:
@@ -168,10 +168,10 @@ def recover(
             )
         if not is_confirmed():
             return False
-        writer = finish(seize(journal, look))
+        writer = finish(seize(journal, state))
         locks = OldLocks(lock_wait_s)
         latest = survivor.state.shard_map.cluster_id
-        for report in look.reports:  # The database may be from before an earlier recovery.
+        for report in state.reports:  # The database may be from before an earlier recovery.
             latest = report.cluster if is_successor(report.cluster, latest) else latest
         now_s = time.time()
         cluster = successor_id(latest, int(now_s * 1000))
@@ -186,21 +186,21 @@ def recover(
     return True
 
 
-def _quiet(journal: PostgresJournal) -> Look:
+def _quiet(journal: PostgresJournal) -> JournalState:
     """The journal, unless a process appends to it. Raises Failure."""
     before = finish(journal.look())
     time.sleep(max(0.0, QUIET_S - before.head_age_ms / 1000))
-    look = finish(journal.look())
-    if look.head != before.head:
+    state = finish(journal.look())
+    if state.head != before.head:
         raise Failure("a process is active on this database, and still writes: stop all processes first")
-    return look
+    return state
 
 
-def _describe(look: Look) -> None:
-    head = look.head
+def _describe(state: JournalState) -> None:
+    head = state.head
     notice(
         f"the journal of cluster {head.cluster.hex()} ends with record {head.seq}, written "
-        f"{show_seconds(look.head_age_ms // 1000)} ago; all later writes are lost"
+        f"{show_seconds(state.head_age_ms // 1000)} ago; all later writes are lost"
     )
-    if not objection(look, is_lossless=False):
+    if not objection(state, is_lossless=False):
         notice("nothing shows that writes are missing, as after a restore from a disk's snapshot")

@@ -17,5 +17,6 @@ T = TypeVar("T")
 def run_process(options: Options, main: Callable[[], Awaitable[T]]) -> T:
     """Like ``trio.run``. A guest's passes cost more, so trio stays in charge where they outweigh the rounds:
     with the etcd API under load, and in the standbys on PostgreSQL, which run no rounds."""
-    is_guest = sys.platform == "linux" and not options.etcd and not options.database
-    return Host().run(main) if is_guest else trio.run(main)
+    if sys.platform != "linux" or options.etcd or options.database:
+        return trio.run(main)
+    return Host(may_pace=options.grpc is None).run(main)  # Tasks serve the gRPC API.

@@ -44,7 +44,7 @@ class Jobs:
         self.digests: Final = Comparisons(context, send)
         self.level_checks: Final = LevelChecks(context, send)
         self.members: Final = MemberChanges(context, send)
-        self.moves: Final = Moves(context, send, snapshots.permits)
+        self.moves: Final = Moves(context, send, snapshots.outgoing_copies)
         self.leaderships: Final = LeaderBalancer(context, sends_snapshot_to=snapshots.sender.sends_to)
         self.growth: Final = Growth(context, serves_backup=snapshots.backups.is_running)
         self.balancer: Final = Balancer(
@@ -52,7 +52,7 @@ class Jobs:
             send,
             unfinished=self.members.unfinished,
             growth=self.growth,
-            room=snapshots.claims.report,
+            room=snapshots.incoming_copies.report,
         )
         self.replica_comparisons: Final = ReplicaComparisons(context, send)
         self.state_hashes: Final = StateHashes(

@@ -320,8 +320,8 @@ class Engine:
             "counts": self.counts.summary(),
             "syncs": self.writer.syncs,
             "snapshots": {"sent": self.snapshots.sender.sent, "installed": self.snapshots.receiver.installed},
-            "copies": self.snapshots.claims.describe(),
-            "lacking_bytes": self.snapshots.claims.lacking_bytes,
+            "copies": self.snapshots.incoming_copies.describe(),
+            "lacking_bytes": self.snapshots.incoming_copies.lacking_bytes,
         }
 
     def _reopen(self, stored: StoredReplica, previous: GroupDriver) -> GroupDriver:
@@ -531,7 +531,9 @@ class Engine:
             for driver in self.groups.values():
                 driver.paused(now_ms, ticks * self.settings.tick_ms)
         self.journal.tick(
-            now_ms, is_disk_full=bool(self.disk.shortage), lacks_room=self.snapshots.claims.is_waiting
+            now_ms,
+            is_disk_full=bool(self.disk.shortage),
+            lacks_room=self.snapshots.incoming_copies.is_waiting,
         )
         counted = min(ticks, TICKS_A_ROUND_MAX)
         self.hung_disks.tick(counted * self.settings.tick_ms, self.timing)

@@ -159,7 +159,7 @@ class StandbyPorts(SystemNetwork):
     def _target(self, name: str) -> str | None:
         """The active process's address for a service. If it is empty, connections wait for a takeover.
         None if the port is to refuse them, so that clients go on to another address."""
-        roles, active = self._roles, active_report(self._roles.look)
+        roles, active = self._roles, active_report(self._roles.journal_state)
         if roles.problem or roles.role not in (STANDBY, ACTIVE):
             return None
         if active is None or roles.role == ACTIVE:
@@ -186,17 +186,17 @@ class StandbyPorts(SystemNetwork):
 
     def _note_head(self) -> None:
         """Records the lowest head of the journal so far. It can fall: a failover may lose records."""
-        look = self._roles.look
-        if look is not None:
-            cluster, seq = look.head.cluster, look.head.seq
+        state = self._roles.journal_state
+        if state is not None:
+            cluster, seq = state.head.cluster, state.head.seq
             self._lowest_heads[cluster] = min(self._lowest_heads.get(cluster, seq), seq)
 
     def _has_written(self, active: Report) -> bool:
         """Whether that process has written to this database since the standby's start."""
-        look = self._roles.look
-        if look is None or active.cluster != look.head.cluster:
+        state = self._roles.journal_state
+        if state is None or active.cluster != state.head.cluster:
             return False
-        return active.seen > self._lowest_heads.get(active.cluster, look.head.seq)
+        return active.seen > self._lowest_heads.get(active.cluster, state.head.seq)
 
     async def _serve(self, name: str, address: Address) -> None:
         """Passed connections outlast an outage of the database, but not a takeover: a frozen process would
@@ -209,7 +209,7 @@ class StandbyPorts(SystemNetwork):
                 passed.cancel_scope.cancel()
 
     def _active_id(self) -> bytes:
-        active = active_report(self._roles.look)
+        active = active_report(self._roles.journal_state)
         return b"" if active is None else active.id
 
     async def _listen(self, name: str, address: Address, active: bytes, start: Callable[..., None]) -> None:
@@ -236,7 +236,7 @@ class StandbyPorts(SystemNetwork):
             nursery.cancel_scope.cancel()
 
     async def _accept(self, name: str, listener: Any, target: Address, start: Callable[..., None]) -> None:
-        active = active_report(self._roles.look)
+        active = active_report(self._roles.journal_state)
         key = b"" if active is None else Ports.decode(active.ports).relay_key
         patience_s, due_s = self._roles.settings.takeover_ms / 1000 + 2 * DIAL_S, math.inf
         while True:

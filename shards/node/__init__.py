@@ -3,7 +3,7 @@
 - ``node.py``: starts and stops a node. Start reading here.
 - ``identity.py``, ``parts.py``, ``servers.py``, ``sealing.py``: the steps that build it
 - ``driver.py``, ``effects.py``: run the engine's rounds, and carry out their effects
-- ``hosting.py``: runs trio between the rounds
+- ``loops.py``: decides when a round runs; ``hosting.py``: runs trio between the rounds
 - ``platform.py``: the network, clock and disk, real or simulated
 - ``maintenance.py``: background jobs, with ``access_recovery.py``, ``cut_links.py`` and ``new_address.py``
 - ``quotas.py``, ``namespace_use.py``, ``stored_bytes.py``: the usage of namespaces

@@ -18,7 +18,7 @@ from quorate.shards.frontends.monitoring.measured import CertificateNews
 from quorate.shards.logs import log
 from quorate.shards.node.access_recovery import take_tokens
 from quorate.shards.node.cut_links import CutLinks
-from quorate.shards.node.driver import Waker
+from quorate.shards.node.loops import Loop
 from quorate.shards.node.new_address import announce_address
 from quorate.shards.node.parts import Parts
 from quorate.shards.replica.interfaces.room import Room
@@ -71,7 +71,7 @@ def jobs_of(
         follow = partial(follow_files, files.credentials, hosts, (gate, parts.mux), parts.certificates)
         yield "reading the certificates", follow
     if space is not None:
-        yield "measuring the disk's space", partial(watch_space, space, engine, parts.waker)
+        yield "measuring the disk's space", partial(watch_space, space, engine, parts.loop)
     yield "counting for quotas", partial(count_quotas, parts, gateways)
     cut_links = CutLinks(
         engine, gate, parts.address, parts.dial_local, clock=platform.clock, random=platform.random
@@ -84,7 +84,7 @@ def jobs_of(
         yield "writing the audit log", partial(keep_audit, files.audit)
 
 
-async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
+async def watch_space(space: DiskSpace, engine: Engine, loop: Loop) -> None:
     """Tells the engine how much space is free, and asks it to probe an idle disk. The engine takes no new
     data while the disk is almost full."""
     since = trio.current_time()
@@ -109,7 +109,7 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
             or (shortage != Shortage.SEVERE and not engine.leaderships.has_successors)
         )
         if shortage != before:
-            waker.wake()
+            loop.wake()
         if not shortage and engine.formed:
             engine.probe_disk(PROBE_MS)
         if space.must_keep:

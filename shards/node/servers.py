@@ -117,7 +117,7 @@ def _etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
         parts.clients.connect,
         random=resources.platform.random,
         poller=resources.poller,
-        soon=parts.waker.soon,
+        soon=parts.loop.soon,
         settings=resources.config.etcd_settings,
         door=Door(parts.gate, "the port for etcd", parts.limits),
     )

@@ -136,14 +136,14 @@ def _node_restarts_from_unsent_steps(patch: Patch) -> None:
 def _writer_goes_on_behind_a_gap(patch: Patch) -> None:
     repair = Writer.repair
 
-    async def careless(self: Writer, look: journal.Look) -> int:
-        head = look.head
+    async def careless(self: Writer, state: journal.JournalState) -> int:
+        head = state.head
         if head.writer == self._last.writer and self._kept.writer_of(head.seq) is None:
             self._last = self.acknowledged = head
             self._kept.clear()
             self._kept.add(head)
             self._unsent.clear()
-        return await repair(self, look)
+        return await repair(self, state)
 
     patch.setattr(Writer, "repair", careless)
 
@@ -166,7 +166,7 @@ def _writer_keeps_no_records(patch: Patch) -> None:
 )
 def _takeover_after_any_failover(patch: Patch) -> None:
     objection = journal.objection
-    swap(patch, journal, "objection", lambda look, is_lossless: objection(look, True))
+    swap(patch, journal, "objection", lambda state, is_lossless: objection(state, True))
 
 
 @mutation(
@@ -176,7 +176,7 @@ def _takeover_after_any_failover(patch: Patch) -> None:
     suites=_SCENES,
 )
 def _witnesses_are_ignored(patch: Patch) -> None:
-    swap(patch, journal, "witness", lambda look: "")
+    swap(patch, journal, "witness", lambda state: "")
 
 
 @mutation(

@@ -24,9 +24,9 @@ class Pen:
         self.last = Record(1, FOUNDER, CLUSTER, 1, 1)
 
     def look(self, *arguments):
-        look = finish(self.journal.look(*arguments))
-        self.last = look.head
-        return look
+        state = finish(self.journal.look(*arguments))
+        self.last = state.head
+        return state
 
     def append(self, body=b"x", *, base=None, turns=False):
         record = Record(self.last.seq + 1, self.id, CLUSTER, base or self.last.base, 1, body, turns)

@@ -74,8 +74,8 @@ def test_a_crash_loses_no_append_of_a_role_without_synchronous_commits():
         last = pen.append()
         server.stop(signal.SIGQUIT)
         server.start()
-        look = journals.pen().look()
-        assert (look.head.seq, look.is_copy) == (last, False)
+        state = journals.pen().look()
+        assert (state.head.seq, state.is_copy) == (last, False)
 
 
 @pytest.mark.long("faults")

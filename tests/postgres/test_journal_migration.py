@@ -62,8 +62,8 @@ def test_the_conversion_keeps_all_records_from_the_last_whole_copy_on(former, in
     before = finish(follower.journal.since(base))
     assert pen.journal.migrate()
     assert finish(follower.journal.since(base)) == before
-    look = follower.look()
-    assert (look.format, look.is_copy, look.head.seq) == (FORMAT, False, pen.last.seq)
+    state = follower.look()
+    assert (state.format, state.is_copy, state.head.seq) == (FORMAT, False, pen.last.seq)
     *_, kept, last = (pen.copy() for _ in range(2))
     assert pen.seqs() == list(range(kept, last + 2))
 

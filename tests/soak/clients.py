@@ -205,7 +205,9 @@ class Machines(Rounds):
 
     def play(self, number: int) -> None:
         machine, before = divmod(self._calls, self.CALLS)
-        orders = self._client.machine(f"orders-{machine}", kind=Orders if before < self.CALLS / 2 else Orders2)
+        orders = self._client.machine(
+            f"orders-{machine}", kind=Orders if before < self.CALLS / 2 else Orders2
+        )
         try:
             orders.call("add", before // 3, 1, timeout=GUARD_S)
         except quorate.UpgradeNeeded:

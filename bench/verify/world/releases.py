@@ -80,7 +80,7 @@ _SECTIONS: Final = {
     SectionKind.WITHDRAWN: LEVEL_OF_WITHDRAWALS,
     SectionKind.ROOM: LEVEL_OF_COPIES,
     SectionKind.DELAYS: LEVEL_OF_DRAINS,
-    **dict.fromkeys(range(SectionKind.CLAIM, SectionKind.SPARE + 1), LEVEL_OF_CLAIMS),
+    **dict.fromkeys(range(SectionKind.SPACE_REQUEST, SectionKind.SPARE + 1), LEVEL_OF_CLAIMS),
 }
 _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
     HOST_ID: {

@@ -2,17 +2,17 @@
 
 Data reach another node in only two ways: as a snapshot, or with moving slots. Repairs, rebalancing and
 further replicas use the first, and doublings use the second. Before either begins, its sender measures the
-rows, and *claims* that much room on each node that will store them. Only the node itself can decide that,
+rows, and requests that much room on each node that will store them. Only the node itself can decide that,
 since several leaders may send to it at once.
 
-The sender repeats its claim until the copy ends, and each answer may be another. If the node refuses a copy
-that is running, the sender abandons it, and the received rows are deleted. The claim stays, so the copy
-begins again once it fits. The claims also tell the node's status how far each copy is.
+The sender repeats its request until the copy ends, and each answer may be another. If the node refuses a copy
+that is running, the sender abandons it, and the received rows are deleted. The request stays, so the copy
+begins again once it fits. The requests also tell the node's status how far each copy is.
 
-None of this is stored. A claim lapses when its sender stops repeating it.
+None of this is stored. A request lapses when its sender stops repeating it.
 
-- ``permits.py``: the sender's side
-- ``claims.py``: the receiver's side, which applies the rule in ``shards/replica/interfaces/room.py``
+- ``outgoing.py``: the sender's side
+- ``incoming.py``: the receiver's side, which applies the rule in ``shards/replica/interfaces/room.py``
 - ``wire.py``: the messages
 - ``pace.py``: limits the rate of work on all rows of a group
 """

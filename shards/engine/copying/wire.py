@@ -13,17 +13,17 @@ from quorate.shards.replica.messages.wire import SectionKind, section
 
 
 class Stage:
-    """The stages of a claim. They are sent between nodes, so never renumber them."""
+    """The stages of a request. They are sent between nodes, so never renumber them."""
 
     MEASURING: Final = 0
-    """The size is not known yet, so the claim only tells that a copy will come."""
+    """The size is not known yet, so the request only tells that a copy will come."""
     MEASURED: Final = 1
     STARTED: Final = 2
-    """All nodes have granted the claim. Until then, a node may give the room to a more urgent copy."""
+    """All nodes have granted the request. Until then, a node may give the room to a more urgent copy."""
     ENDED: Final = 3
 
 
-class Claim(NamedTuple):
+class SpaceRequest(NamedTuple):
     """A sender's request for room, and its progress."""
 
     number: int
@@ -50,31 +50,31 @@ class RoomReport(NamedTuple):
     """The groups whose snapshots do not fit, each with the size that the node expects."""
 
 
-_CLAIM: Final = struct.Struct(">QBIQQQQ")
+_REQUEST: Final = struct.Struct(">QBIQQQQ")
 _GRANT: Final = struct.Struct(">Q?")
 _ROOM: Final = struct.Struct(">qQQ")
 _REFUSED: Final = struct.Struct(">IQ")
 
 
-def encode_claim(claim: Claim) -> bytes:
-    """Encodes a CLAIM section."""
-    return section(SectionKind.CLAIM, _CLAIM.pack(*claim))
+def encode_request(request: SpaceRequest) -> bytes:
+    """Encodes a SPACE_REQUEST section."""
+    return section(SectionKind.SPACE_REQUEST, _REQUEST.pack(*request))
 
 
-def decode_claim(payload: bytes) -> Claim:
-    """Decodes the payload of a CLAIM section. Raises ProtocolError."""
-    if len(payload) != _CLAIM.size:
-        raise ProtocolError("a malformed CLAIM section")
-    return Claim(*_CLAIM.unpack(payload))
+def decode_request(payload: bytes) -> SpaceRequest:
+    """Decodes the payload of a SPACE_REQUEST section. Raises ProtocolError."""
+    if len(payload) != _REQUEST.size:
+        raise ProtocolError("a malformed SPACE_REQUEST section")
+    return SpaceRequest(*_REQUEST.unpack(payload))
 
 
 def encode_grant(number: int, is_granted: bool) -> bytes:
-    """Encodes the GRANT section that answers the claim with this number."""
+    """Encodes the GRANT section that answers the request with this number."""
     return section(SectionKind.GRANT, _GRANT.pack(number, is_granted))
 
 
 def decode_grant(payload: bytes) -> tuple[int, bool]:
-    """Returns the number of the claim, and whether it is granted. Raises ProtocolError."""
+    """Returns the number of the request, and whether it is granted. Raises ProtocolError."""
     if len(payload) != _GRANT.size:
         raise ProtocolError("a malformed GRANT section")
     number, is_granted = _GRANT.unpack(payload)

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from quorate.primitives.wire.ids import GroupId
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.copying.permits import Permits
+from quorate.shards.engine.copying.outgoing import OutgoingCopies
 from quorate.shards.engine.jobs.outgoing_moves import MoveSender, OutgoingMove, Phase
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import Origin, SendRequest
@@ -26,13 +26,15 @@ COPIES_MAX: Final = 4
 class Moves:
     """Runs the moves of slots out of the groups that this node leads."""
 
-    def __init__(self, context: NodeContext, send_request: SendRequest, permits: Permits) -> None:
+    def __init__(
+        self, context: NodeContext, send_request: SendRequest, outgoing_copies: OutgoingCopies
+    ) -> None:
         self._context: Final = context
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups
         self._outbox: Final = context.outbox
         self._sender: Final = MoveSender(context.settings, send_request)
-        self._permits: Final = permits
+        self._outgoing_copies: Final = outgoing_copies
         self._running: dict[int, OutgoingMove] = {}
         self._frozen: dict[GroupId, None] = {}
         """Groups with a replica here that has frozen slots."""
@@ -149,5 +151,5 @@ class Moves:
     def _start(self, state: ClusterState, driver: GroupDriver, move: SlotMove) -> None:
         epochs = {slot: state.shard_map.epoch(slot) for slot in move.slots}
         self._running[move.id] = OutgoingMove(
-            self._context, driver, move, epochs, self._sender, permits=self._permits
+            self._context, driver, move, epochs, self._sender, outgoing_copies=self._outgoing_copies
         )

@@ -49,7 +49,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.raftgroup.types import Index
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.copying.permits import Permit, Permits
+from quorate.shards.engine.copying.outgoing import OutgoingCopies, OutgoingCopy
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.interfaces.settings import EngineSettings
@@ -176,7 +176,7 @@ class OutgoingMove:
         move: SlotMove,
         epochs: dict[int, int],
         sender: MoveSender,
-        permits: Permits,
+        outgoing_copies: OutgoingCopies,
     ) -> None:
         """``epochs`` maps each moving slot to its epoch, a number that grows when the slot changes its owner.
         Take the epochs from the version of group 0's state that lists the move."""
@@ -195,8 +195,8 @@ class OutgoingMove:
         self._epochs: Final = epochs
         self._sender: Final = sender
         self._listed: Final = move
-        self._permits: Final = permits
-        self._permit: Permit | None = None
+        self._outgoing_copies: Final = outgoing_copies
+        self._copy: OutgoingCopy | None = None
         self._export: SlotExport | None = None
         self._attempts = 0
         self._in_flight = 0
@@ -265,8 +265,8 @@ class OutgoingMove:
         when the move is done, or this node no longer leads the source group."""
         self._sender.forget(self.id)
         self._end_export()
-        if self._permit is not None:
-            self._permits.end(self._permit)
+        if self._copy is not None:
+            self._outgoing_copies.end(self._copy)
 
     def _end_export(self) -> None:
         if self._export is not None:
@@ -396,19 +396,19 @@ class OutgoingMove:
 
     def _has_room(self, now_ms: int) -> bool:
         """Whether the target's nodes have room for the rows. If one has run out, abandons the attempt."""
-        if self._permit is None:
-            self._permit = self._permits.for_move(now_ms, self._driver, self._listed)
-        permit = self._permit
+        if self._copy is None:
+            self._copy = self._outgoing_copies.for_move(now_ms, self._driver, self._listed)
+        copy = self._copy
         if self._export is None:
-            permit.copied = 0
-        elif permit.is_refused:
+            copy.copied = 0
+        elif copy.is_refused:
             self._end_export()
             self._enter(Phase.REFUSE)
             self._continue()
             return False
-        if not permit.is_granted:
-            self._retry_at_ms = now_ms + RETRY_MS * (RETRIES_MAX if permit.is_refused else 1)
-        return permit.is_granted
+        if not copy.is_granted:
+            self._retry_at_ms = now_ms + RETRY_MS * (RETRIES_MAX if copy.is_refused else 1)
+        return copy.is_granted
 
     def _begin_lap(self, export: SlotExport) -> None:
         self._lap_rows = max(export.left, FREEZE_ROWS)
@@ -457,8 +457,8 @@ class OutgoingMove:
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
             self._unacknowledged[number] = record
-            if self._permit is not None:
-                self._permit.copied += len(body)
+            if self._copy is not None:
+                self._copy.copied += len(body)
             if is_paced:
                 self._sender.spend(now_ms, len(record))
             self._send(number, self.target, record)

@@ -24,8 +24,8 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Term
 from quorate.router.wire.status import Transfer
 from quorate.shards.engine.context import NodeContext
+from quorate.shards.engine.copying.outgoing import OutgoingCopies, OutgoingCopy
 from quorate.shards.engine.copying.pace import Pace
-from quorate.shards.engine.copying.permits import Permit, Permits
 from quorate.shards.engine.snapshots.wire import (
     Part,
     Reply,
@@ -137,7 +137,7 @@ class OutgoingSnapshot:
 class SnapshotSender:
     """Sends snapshots to the followers of all groups that this node leads."""
 
-    def __init__(self, context: NodeContext, store: StoredGroups, permits: Permits) -> None:
+    def __init__(self, context: NodeContext, store: StoredGroups, outgoing_copies: OutgoingCopies) -> None:
         self._groups: Final = context.groups
         self._working: Final = context.working_peers
         self._outbox: Final = context.outbox
@@ -149,9 +149,9 @@ class SnapshotSender:
         self._wanted: dict[_Key, NodeId] = {}
         """Followers whose snapshot begins as soon as the applied state is written."""
         self._sending: dict[_Key, OutgoingSnapshot] = {}
-        self._permits: Final = permits
-        self._permit_of: dict[_Key, Permit] = {}
-        """The permit of each follower that needs a snapshot, from the first attempt on."""
+        self._outgoing_copies: Final = outgoing_copies
+        self._copy_of: dict[_Key, OutgoingCopy] = {}
+        """The copy for each follower that needs a snapshot, from the first attempt on."""
         self._asking = 0
         """How many of them wait for a measurement or an answer. They count toward the limit on transfers."""
         self._retry_ms: dict[_Key, int] = {}
@@ -176,7 +176,7 @@ class SnapshotSender:
     def sends_to(self, node: NodeId) -> bool:
         """Whether the node is being sent a snapshot, or soon will be."""
         return node in self._wanted.values() or any(
-            permit.node == node and not permit.is_refused for permit in self._permit_of.values()
+            copy.node == node and not copy.is_refused for copy in self._copy_of.values()
         )
 
     def describe(self, group: GroupId) -> list[Transfer]:
@@ -200,8 +200,8 @@ class SnapshotSender:
             for group, driver in self._groups.awake.items()
             for member in driver.replica.needing_snapshot
         ]
-        if self._permit_of or self._asking:
-            self._follow_permits(now_ms)
+        if self._copy_of or self._asking:
+            self._follow_copies(now_ms)
         for _, group, member in sorted(followers):
             self._want(now_ms, group, member, self._groups.all[group].leadership.nodes.get(member))
         for key, sending in list(self._sending.items()):
@@ -210,39 +210,37 @@ class SnapshotSender:
             elif now_ms - sending.progress_ms > self._settings.snapshot_silence_ms:
                 self._fail(now_ms, key, 0)
 
-    def _follow_permits(self, now_ms: int) -> None:
-        """Ends the transfers that have run out of room, and the permits that no follower needs any more."""
-        for key, permit in list(self._permit_of.items()):
-            if permit.is_refused and key in self._sending:
+    def _follow_copies(self, now_ms: int) -> None:
+        """Ends the transfers that have run out of room, and the copies that no follower needs any more."""
+        for key, copy in list(self._copy_of.items()):
+            if copy.is_refused and key in self._sending:
                 self._fail(now_ms, key, 0)
             sending, replica = self._sending.get(key), self._groups.all[key[0]].replica
-            permit.copied = 0 if sending is None else sending.sent_bytes
-            if sending is None and (
-                key[1] not in replica.needing_snapshot or permit.node not in self._working
-            ):
-                self._end_permit(key)
-        self._asking = sum([not (one.is_granted or one.is_refused) for one in self._permit_of.values()])
+            copy.copied = 0 if sending is None else sending.sent_bytes
+            if sending is None and (key[1] not in replica.needing_snapshot or copy.node not in self._working):
+                self._end_copy(key)
+        self._asking = sum([not (one.is_granted or one.is_refused) for one in self._copy_of.values()])
 
-    def _end_permit(self, key: _Key) -> None:
-        permit = self._permit_of.pop(key, None)
-        if permit is not None:
-            self._permits.end(permit)
+    def _end_copy(self, key: _Key) -> None:
+        copy = self._copy_of.pop(key, None)
+        if copy is not None:
+            self._outgoing_copies.end(copy)
 
     def _want(self, now_ms: int, group: GroupId, member: ReplicaId, node: NodeId | None) -> None:
         key = (group, member)
-        permit = self._permit_of.get(key)
-        busy = len(self._wanted) + len(self._sending) + (self._asking if permit is None else 0)
+        copy = self._copy_of.get(key)
+        busy = len(self._wanted) + len(self._sending) + (self._asking if copy is None else 0)
         if key in self._wanted or busy >= self._settings.snapshots_sent_max:
             return
-        if node is None or not self._working.get(node) or (permit is not None and not permit.is_granted):
+        if node is None or not self._working.get(node) or (copy is not None and not copy.is_granted):
             return
         if now_ms >= self._retry_ms.get(key, now_ms):
             self._wanted[key] = node
 
     def closed(self, group: GroupId) -> None:
         """Forgets the outgoing snapshots of a group whose replica on this node was destroyed."""
-        for key in [key for key in self._permit_of if key[0] == group]:
-            self._end_permit(key)
+        for key in [key for key in self._copy_of if key[0] == group]:
+            self._end_copy(key)
         for known in (self._wanted, self._sending, self._retry_ms, self._refused):
             for key in [key for key in known if key[0] == group]:
                 del known[key]
@@ -283,9 +281,9 @@ class SnapshotSender:
             boot_id = self._working.get(node)
             if boot_id is None or member not in driver.replica.needing_snapshot:
                 continue
-            if key not in self._permit_of:
-                self._permit_of[key] = self._permits.for_snapshot(now_ms, driver, node)
-            if not self._permit_of[key].is_granted:
+            if key not in self._copy_of:
+                self._copy_of[key] = self._outgoing_copies.for_snapshot(now_ms, driver, node)
+            if not self._copy_of[key].is_granted:
                 continue
             index = driver.applying.applied
             view = self._store.state_snapshot(group, driver.epoch)
@@ -339,7 +337,7 @@ class SnapshotSender:
             del self._sending[key]
             self._retry_ms.pop(key, None)
             self._refused.pop(key, None)
-            self._end_permit(key)
+            self._end_copy(key)
             self.sent += 1
             driver = self._groups.all[reply.group]
             driver.replica.snapshot_installed(reply.replica, sending.index)

@@ -8,8 +8,8 @@ from typing import Final
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.wire.status import Transfer
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.copying.claims import Claims
-from quorate.shards.engine.copying.permits import Permits
+from quorate.shards.engine.copying.incoming import IncomingCopies
+from quorate.shards.engine.copying.outgoing import OutgoingCopies
 from quorate.shards.engine.snapshots.backups import Backups
 from quorate.shards.engine.snapshots.receiving import Reopen, SnapshotReceiver
 from quorate.shards.engine.snapshots.sending import SnapshotSender
@@ -20,21 +20,26 @@ _NONE: Final[Set[GroupId]] = frozenset()
 
 
 class Snapshots:
-    """Bundles the node's snapshot sender, snapshot receiver and backup transfers, and the claims for room
+    """Bundles the node's snapshot sender, snapshot receiver and backup transfers, and the requests for room
     that snapshots share with moves of slots."""
 
     def __init__(self, context: NodeContext, *, store: Store, writer: StoreWriter, reopen: Reopen) -> None:
         self.receiver: Final = SnapshotReceiver(context, store=store, writer=writer, reopen=reopen)
-        self.claims: Final = Claims(context, abandon_snapshot=self.receiver.abandon)
-        self.permits: Final = Permits(context, store, self.claims)
-        self.sender: Final = SnapshotSender(context, store, self.permits)
+        self.incoming_copies: Final = IncomingCopies(context, abandon_snapshot=self.receiver.abandon)
+        self.outgoing_copies: Final = OutgoingCopies(context, store, self.incoming_copies)
+        self.sender: Final = SnapshotSender(context, store, self.outgoing_copies)
         self.backups: Final = Backups(context.groups, context.settings, store)
 
     @property
     def is_idle(self) -> bool:
         """Whether no snapshot or backup needs work now, and no rows of an abandoned snapshot remain to be
         deleted."""
-        return self.sender.is_idle and self.receiver.is_idle and self.backups.is_idle and self.permits.is_idle
+        return (
+            self.sender.is_idle
+            and self.receiver.is_idle
+            and self.backups.is_idle
+            and self.outgoing_copies.is_idle
+        )
 
     def awaited(self) -> Set[GroupId]:
         """Returns the groups that must be flushed now, because an outgoing snapshot or a backup is waiting to
@@ -59,21 +64,21 @@ class Snapshots:
         self.sender.tick(now_ms)
         self.receiver.tick(now_ms)
         self.backups.tick(now_ms)
-        self.permits.tick(now_ms)
-        self.claims.tick(now_ms)
+        self.outgoing_copies.tick(now_ms)
+        self.incoming_copies.tick(now_ms)
 
     def wake_in_ms(self, now_ms: int) -> int:
         """Returns the milliseconds until a snapshot or backup next needs a round of the engine, if no message
         arrives earlier."""
         transfers_ms = min(self.receiver.wake_in_ms(now_ms), self.sender.wake_in_ms(now_ms))
-        if not self.permits.is_idle:
-            transfers_ms = min(transfers_ms, self.permits.wake_in_ms(now_ms))
+        if not self.outgoing_copies.is_idle:
+            transfers_ms = min(transfers_ms, self.outgoing_copies.wake_in_ms(now_ms))
         return min(transfers_ms, self.backups.wake_in_ms(now_ms))
 
     def round(self, now_ms: int) -> None:
         """Advances measuring, sending, receiving and backups by at most one part each. Call it only while
         the store accepts writes."""
-        self.permits.round(now_ms)
+        self.outgoing_copies.round(now_ms)
         self.sender.round(now_ms)
         self.receiver.round(now_ms)
         self.backups.round(now_ms)

@@ -165,7 +165,7 @@ class DirectCalls:
         explain: Callable[[Any], Failure],
         leave: Callable[[Link, Call, bytes, bool], object],
     ) -> None:
-        """``driver`` is that of the caller's client, and ``ref`` the key space. ``soon`` is ``Waker.soon``.
+        """``driver`` is that of the caller's client, and ``ref`` the key space. ``soon`` is ``Loop.soon``.
         ``explain`` tells what an error is to a client of etcd, and ``leave`` leaves a call to a task."""
         self._driver: Final = driver
         self._core: Final[SessionCore] = driver.core

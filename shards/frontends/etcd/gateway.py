@@ -153,7 +153,7 @@ class Gateway:
         settings: EtcdSettings,
     ) -> None:
         """``connect`` opens a connection to the node inside this process, for a caller. The node has
-        ``address`` for its own clients. ``soon`` is that of the node's ``Waker``."""
+        ``address`` for its own clients. ``soon`` is that of the node's ``Loop``."""
         gate, limits = door.gate, door.limits
         self._node: Final = node
         self._address: Final = address

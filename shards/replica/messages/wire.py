@@ -103,10 +103,10 @@ class SectionKind:
     """A node's waits for its disk and CPU, see ``shards/engine/balancing/delays.py``. From level 13 on."""
     ROOM: Final = 26
     """Release 1.0 sends it after a REPORT. It is ignored, since it tells no sizes."""
-    CLAIM: Final = 27
+    SPACE_REQUEST: Final = 27
     """Asks for room for a copy. ``shards/engine/copying/wire.py`` has this section and the next two."""
     GRANT: Final = 28
-    """The answer to a CLAIM."""
+    """The answer to a SPACE_REQUEST."""
     SPARE: Final = 29
     """Follows a REPORT: the room on the node's disk."""
 

@@ -9,7 +9,7 @@ A pause after each round makes rounds fewer and larger. But a write passes throu
 add latency on a host with an idle CPU. They pay when CPUs are scarce: calls wait there anyway,
 and what the node saves shortens that wait.
 
-Pauses need Linux, and a node in its own process that serves neither the etcd API nor the gRPC API.
+Only the ``GuestLoop`` of ``shards/node/loops.py`` pauses.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def queued_s() -> float:
         return 0.0
 
 
-class Gathering:
+class RoundPacer:
     """Chooses the interval between a node's rounds."""
 
     __slots__ = (

@@ -26,15 +26,15 @@ class FullDisk:
     def check(self) -> None:
         """Call it after each report. Raises :class:`StoreFailed`."""
         roles, now_s = self._roles, time.monotonic()
-        look, cache = roles.look, roles.follower.cache
-        if look is None or cache is None or cache.store.space.free >= cache.store.space.reserve:
+        state, cache = roles.journal_state, roles.follower.cache
+        if state is None or cache is None or cache.store.space.free >= cache.store.space.reserve:
             self._since_s = None
             return
         if self._since_s is None:
             self._since_s = now_s
         needed = STANDBY if roles.role == ACTIVE else ACTIVE
-        others = [one for one in look.reports if one.id != roles.id and one.role == needed]
-        able = [one for one in others if not lacked_machines(one, active_report(look))]
+        others = [one for one in state.reports if one.id != roles.id and one.role == needed]
+        able = [one for one in others if not lacked_machines(one, active_report(state))]
         has_other = any(max(one.silent_ms, one.lag_ms) <= 2 * LOOK_MS for one in able)
         if has_other and not roles.problem and now_s - self._since_s >= PATIENCE_S.get(roles.role, 0.0):
             raise StoreFailed(

@@ -86,7 +86,7 @@ class Report(NamedTuple):
     after a space."""
 
 
-class Look(NamedTuple):
+class JournalState(NamedTuple):
     """The journal at one moment."""
 
     head: Record
@@ -109,7 +109,7 @@ class Journal(Protocol):
     async def create(self, first: Record) -> None:
         """Creates the journal with its first record, in one transaction, unless it exists."""
 
-    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
         """Stores ``report``, deletes the reports with the ids in ``forget``, and describes the journal."""
 
     async def since(self, seq: int) -> Sequence[Record]:
@@ -132,12 +132,12 @@ def is_ahead(report: Report, head: Record) -> bool:
     return is_successor(report.cluster, head.cluster)
 
 
-def witness(look: Look) -> str:
+def witness(state: JournalState) -> str:
     """Names a process that has seen more than the journal has; empty if there is none."""
-    for report in look.reports:
-        if is_ahead(report, look.head):
+    for report in state.reports:
+        if is_ahead(report, state.head):
             lost = f"the database has lost records that {report.name} has seen, by a failover or a restore"
-            if report.cluster == look.head.cluster:
+            if report.cluster == state.head.cluster:
                 return f"{lost}; if no process sends them again, {RECOVER}"
             return (
                 f"{lost}, or {report.name} belongs to a copy of this database; if it does, stop it and "
@@ -146,24 +146,24 @@ def witness(look: Look) -> str:
     return ""
 
 
-def objection(look: Look, is_lossless: bool) -> str:
+def objection(state: JournalState, is_lossless: bool) -> str:
     """Why the journal may lack acknowledged records, so that no process may take it over; empty if one may.
     ``is_lossless``: the operator has declared that failovers lose nothing."""
-    if look.head.timeline == UNFINISHED:
+    if state.head.timeline == UNFINISHED:
         return "`quorate snapshot restore` or `quorate recover` is under way; if it has ended, run it again"
-    if look.is_copy:
+    if state.is_copy:
         return (
             "the database was restored from a dump and lacks all later writes, or a tool such as pg_repack "
             f"has rewritten the journal; in both cases, {RECOVER}"
         )
-    if look.head.timeline != look.timeline and not is_lossless:
+    if state.head.timeline != state.timeline and not is_lossless:
         return (
-            f"the database went from timeline {look.head.timeline} to {look.timeline}, by a failover or a "
+            f"the database went from timeline {state.head.timeline} to {state.timeline}, by a failover or a "
             "restore, and only the process that was active knows whether writes are missing; if that process "
             f"is gone, {RECOVER}; only if it was a failover to a synchronous replica, and no restore, use "
             "--database-failover lossless"
         )
-    return witness(look)
+    return witness(state)
 
 
 def finish(coroutine: Coroutine[Any, Any, T]) -> T:

@@ -36,7 +36,7 @@ class Migration:
     def step(self) -> None:
         """Converts the journal if its time has come. Call it after each report."""
         roles = self._roles
-        if roles.look is not None and roles.look.format == FORMAT:
+        if roles.journal_state is not None and roles.journal_state.format == FORMAT:
             roles.warning = ""
         if not self._is_due():
             return
@@ -53,11 +53,11 @@ class Migration:
 
     def _is_due(self) -> bool:
         roles = self._roles
-        look, cache = roles.look, roles.follower.cache
-        if look is None or look.format == FORMAT or cache is None or roles.role != ACTIVE or roles.problem:
+        state, cache = roles.journal_state, roles.follower.cache
+        if state is None or state.format == FORMAT or cache is None or roles.role != ACTIVE or roles.problem:
             return False
         # Some releases know the level, but not the format.
         gone_ms = roles.settings.gone_ms
-        formats = [Ports.decode(one.ports).format for one in look.reports if one.silent_ms <= gone_ms]
+        formats = [Ports.decode(one.ports).format for one in state.reports if one.silent_ms <= gone_ms]
         is_agreed = cache.identity.level >= LEVEL_OF_PLAIN_JOURNAL and min(formats, default=FORMAT) >= FORMAT
         return is_agreed and time.monotonic() >= self._due_s

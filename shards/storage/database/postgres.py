@@ -19,7 +19,7 @@ from quorate.shards.storage.database.journal import (
     UNFINISHED,
     Incompatible,
     JournalError,
-    Look,
+    JournalState,
     NoJournal,
     Record,
     Refused,
@@ -236,7 +236,7 @@ class PostgresJournal:
             return
         self._warn_of_subscribers("there, load")
 
-    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
         ports = "" if report is None else report.ports
         if report is not None and ports:
             report = report._replace(address=f"{report.address} {ports}", ports="")
@@ -245,7 +245,7 @@ class PostgresJournal:
         seq, writer, cluster, base, written_on, age_ms, timeline, is_copy, size, reports = json.loads(answer)
         head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, written_on)
         size = size or 0  # A call of format 1 that has waited for the migration finds no partitions.
-        look = Look(
+        state = JournalState(
             head,
             head_age_ms=age_ms,
             timeline=timeline,
@@ -254,10 +254,10 @@ class PostgresJournal:
             reports=[_report(one) for one in reports],
             format=self._format,
         )
-        self.seek(0 if report is None or report.role == ACTIVE else _sought_by_standby(look))
-        if report is not None and any(row.id == report.id and row.ports != ports for row in look.reports):
+        self.seek(0 if report is None or report.role == ACTIVE else _sought_by_standby(state))
+        if report is not None and any(row.id == report.id and row.ports != ports for row in state.reports):
             self._store_address(report)
-        return look
+        return state
 
     def _store_address(self, report: Report) -> None:
         """Updates the column with the ports, which ``journal_look`` writes only once. It waits
@@ -282,12 +282,12 @@ class PostgresJournal:
         self._run("append", [*values, former, _I32.pack(timeline)], [_YES if turns else b"\0"])
 
 
-def _sought_by_standby(look: Look) -> int:
+def _sought_by_standby(state: JournalState) -> int:
     """The earliest timeline of another server for which a standby leaves this one; 0 if it stays."""
-    if objection(look, is_lossless=False):
-        return look.timeline  # The active process may have chosen another server on this timeline.
+    if objection(state, is_lossless=False):
+        return state.timeline  # The active process may have chosen another server on this timeline.
     # A previous primary that still accepts writes looks as if the active process had died.
-    return look.timeline + 1 if look.head_age_ms > 1000 * SILENT_S else 0
+    return state.timeline + 1 if state.head_age_ms > 1000 * SILENT_S else 0
 
 
 def is_published(connection: DatabaseConnection) -> bool:

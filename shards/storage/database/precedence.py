@@ -23,14 +23,14 @@ class Precedence:
 
     def check(self) -> None:
         """Decides whether this process gives way to another standby. Call it after each report."""
-        roles, look = self._roles, self._roles.look
-        if look is None:
+        roles, state = self._roles, self._roles.journal_state
+        if state is None:
             return
-        self._active = active_report(look) or self._active
-        own = [self._rank(one) for one in look.reports if one.id == roles.id]
+        self._active = active_report(state) or self._active
+        own = [self._rank(one) for one in state.reports if one.id == roles.id]
         able = [
             self._rank(one)
-            for one in look.reports
+            for one in state.reports
             if one.role == STANDBY and one.silent_ms <= FRESH_MS and one.lag_ms <= roles.settings.gone_ms
         ]
         roles.gives_way = bool(own and able) and min(able) < own[0]

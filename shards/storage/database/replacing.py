@@ -9,19 +9,19 @@ from __future__ import annotations
 
 import secrets
 
-from quorate.shards.storage.database.journal import UNFINISHED, Journal, Look, Record
+from quorate.shards.storage.database.journal import UNFINISHED, Journal, JournalState, Record
 from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.shipping import Cache, ShippingStore
 from quorate.shards.storage.database.steps import BODY_BYTES
 from quorate.shards.storage.database.writer import Writer
 
 
-async def seize(journal: Journal, look: Look) -> Writer:
-    """Takes the journal over as it was at ``look``, whatever it lacks. Raises ``JournalError``."""
-    head = look.head
+async def seize(journal: Journal, state: JournalState) -> Writer:
+    """Takes the journal over as it was in ``state``, whatever it lacks. Raises ``JournalError``."""
+    head = state.head
     takeover = Record(head.seq + 1, secrets.token_bytes(16), head.cluster, head.base, UNFINISHED)
-    await journal.append(takeover, head.writer, look.timeline)
-    return Writer(journal, KeptRecords(0), takeover, look.timeline)
+    await journal.append(takeover, head.writer, state.timeline)
+    return Writer(journal, KeptRecords(0), takeover, state.timeline)
 
 
 async def replace(writer: Writer, cache: Cache, cluster: bytes) -> None:

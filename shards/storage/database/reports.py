@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from quorate.shards.storage.database.journal import Look, Report
+from quorate.shards.storage.database.journal import JournalState, Report
 from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.roles import ACTIVE
 
 
-def active_report(look: Look | None) -> Report | None:
+def active_report(state: JournalState | None) -> Report | None:
     """The last process that has taken over, as far as the reports tell. It may have died since."""
-    if look is None:
+    if state is None:
         return None
-    actives = (one for one in look.reports if one.role == ACTIVE and one.cluster == look.head.cluster)
+    actives = (one for one in state.reports if one.role == ACTIVE and one.cluster == state.head.cluster)
     return max(actives, key=lambda one: one.seen, default=None)
 
 

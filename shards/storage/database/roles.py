@@ -46,7 +46,7 @@ from quorate.shards.storage.database.journal import (
     Incompatible,
     Journal,
     JournalError,
-    Look,
+    JournalState,
     NoJournal,
     Record,
     Refused,
@@ -198,7 +198,7 @@ class Roles:
         """Raises :class:`Incompatible` if the process must not serve the cache that it has loaded."""
         self.wants_reports = False
         """The node sets it to have all reports read again before its next sync ends."""
-        self.look: Look | None = None
+        self.journal_state: JournalState | None = None
         """The journal at the last report."""
         self.commits: Final = Durations()
         self.recent_commits_us: Final[deque[int]] = deque(maxlen=COMMITS_KEPT)
@@ -231,9 +231,14 @@ class Roles:
             return 0
         return max(0, self._clock.monotonic_ms() - self._looked_ms - LOOK_MS)
 
-    async def _report(self) -> Look:
+    async def _report(self) -> JournalState:
         """Reports to the database, and looks at the journal."""
-        settings, seen, last, previous = self.settings, self.follower.seen, self.follower.last, self.look
+        settings, seen, last, previous = (
+            self.settings,
+            self.follower.seen,
+            self.follower.last,
+            self.journal_state,
+        )
         report = Report(
             self.id,
             settings.name,
@@ -256,16 +261,16 @@ class Roles:
             ]
         )
         self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
-        look = self.look = await self._journal.look(report, gone)
+        state = self.journal_state = await self._journal.look(report, gone)
         self._looked_ms = self._clock.monotonic_ms()
-        self.follower.check_cluster(look.head)
-        self.growth.note(self._looked_ms, look.size)
+        self.follower.check_cluster(state.head)
+        self.growth.note(self._looked_ms, state.size)
         self._host.looked(self.follower.seen)
-        return look
+        return state
 
     async def _leave(self) -> None:
         """Removes this process from the reports, unless it is a witness of lost records."""
-        if self.look is not None and not self.problem:
+        if self.journal_state is not None and not self.problem:
             try:
                 await self._journal.look(None, [self.id])
             except JournalError as error:
@@ -293,20 +298,20 @@ class Roles:
         while True:
             asked_ms = now_ms()
             try:
-                look = self.look
-                if look is None or follower.last is None or asked_ms >= self._look_due_ms:
-                    look = await self._report_or_found()
-                problem = objection(look, self.settings.is_lossless)
+                state = self.journal_state
+                if state is None or follower.last is None or asked_ms >= self._look_due_ms:
+                    state = await self._report_or_found()
+                problem = objection(state, self.settings.is_lossless)
                 if problem:
                     self._set_problem(problem)
-                if look.head.timeline == UNFINISHED:
+                if state.head.timeline == UNFINISHED:
                     await self._host.sleep(RETRY_MS)
                     self._look_due_ms = 0
                     continue
-                if await follower.follow(look.head):
+                if await follower.follow(state.head):
                     self._failed_takeover = ""
-                    is_old = has_failed and follower.last == look.head  # From before the outage.
-                    heard_ms = now_ms() - (min(look.head_age_ms, counted_ms) if is_old else 0)
+                    is_old = has_failed and follower.last == state.head  # From before the outage.
+                    heard_ms = now_ms() - (min(state.head_age_ms, counted_ms) if is_old else 0)
                 has_failed = False
                 await self._check_loaded()
                 is_silent = self._has_waited(asked_ms - heard_ms)
@@ -325,7 +330,7 @@ class Roles:
                     self._become(STANDBY, "this process is a standby")
                 await self._host.sleep(POLL_MS)
             except JournalError as error:
-                if self.look is None and isinstance(error, Refused):
+                if self.journal_state is None and isinstance(error, Refused):
                     raise
                 self._failed(error)
                 await self._host.sleep(RETRY_MS)
@@ -353,10 +358,10 @@ class Roles:
         self._look_due_ms = 0
         self._set_problem(str(error))
 
-    async def _report_or_found(self) -> Look:
+    async def _report_or_found(self) -> JournalState:
         """Reports. The first process creates the journal, with the copy of an empty store."""
         try:
-            if self.look is None and self.follower.seen is not None:
+            if self.journal_state is None and self.follower.seen is not None:
                 await self._check_origin(self.follower.seen.cluster)
             return await self._report()
         except NoJournal as error:
@@ -396,19 +401,19 @@ class Roles:
             head = (await self._journal.look()).head
 
     async def _take_over(self) -> tuple[Writer, ShippingStore] | None:
-        look, follower, settings = await self._report(), self.follower, self.settings
-        head, last, cache = look.head, follower.last, follower.cache
+        state, follower, settings = await self._report(), self.follower, self.settings
+        head, last, cache = state.head, follower.last, follower.cache
         # The cache must have every record up to the one that the takeover follows.
-        if objection(look, settings.is_lossless) or cache is None or head != last:
+        if objection(state, settings.is_lossless) or cache is None or head != last:
             return None
         if not follower.is_whole:
             if follower.began != head.base:  # A failover has lost the end of the copy that it was loading.
                 follower.reset()
                 return None
             raise Incompatible("the journal's last copy is not whole: restore a backup")
-        takeover = Record(head.seq + 1, self._random.randbytes(16), head.cluster, head.base, look.timeline)
+        takeover = Record(head.seq + 1, self._random.randbytes(16), head.cluster, head.base, state.timeline)
         try:
-            await self._journal.append(takeover, head.writer, look.timeline)
+            await self._journal.append(takeover, head.writer, state.timeline)
         except JournalError as error:
             if (await self._report()).head == head:
                 self._failed_takeover = str(error)
@@ -416,7 +421,7 @@ class Roles:
             return None  # Another standby was quicker, or the answer was lost.
         self.takeovers += 1
         self._failed_takeover = ""
-        writer = Writer(self._journal, follower.kept, takeover, look.timeline, settings.body_bytes)
+        writer = Writer(self._journal, follower.kept, takeover, state.timeline, settings.body_bytes)
         return writer, ShippingStore(cache, settings.turn_bytes, settings.slice_bytes)
 
     # --- As the active process ----------------------------------------------------------------------
@@ -453,7 +458,11 @@ class Roles:
             elif began_us // 1000 < starts_until_ms and not writer.has_unsent:
                 # The node writes nothing while it starts, and standbys would take that for its death.
                 writer.add_empty()
-            if not writer.has_unsent and self.look and self.look.head.seq > writer.acknowledged.seq:
+            if (
+                not writer.has_unsent
+                and self.journal_state
+                and self.journal_state.head.seq > writer.acknowledged.seq
+            ):
                 # A standby has taken over. A node whose disk hangs has no append of its own that could fail.
                 writer.add_empty()
             try:
@@ -503,10 +512,10 @@ class Roles:
         """Reports. Raises :class:`Deposed` if another process has seen more than this writer."""
         self._note(writer)
         doubt = self.doubt
-        look = await self._report()
-        if (look.head.writer, look.timeline) != (writer.acknowledged.writer, timeline):
+        state = await self._report()
+        if (state.head.writer, state.timeline) != (writer.acknowledged.writer, timeline):
             return  # The next append fails.
-        if look.head.seq >= writer.acknowledged.seq and (reason := witness(look)):
+        if state.head.seq >= writer.acknowledged.seq and (reason := witness(state)):
             raise Deposed(reason)
         if doubt and not self.lost_writes:
             self.lost_writes = doubt
@@ -516,15 +525,15 @@ class Roles:
         """Tries to commit all records after an error. Returns whether they are durable. Raises
         :class:`Deposed`."""
         try:
-            look = await self._report()
-            repaired = await writer.repair(look)
+            state = await self._report()
+            repaired = await writer.repair(state)
             if repaired:
                 self._host.changed(f"the database had lost {repaired} records; they were sent again", True)
-            if look.timeline != writer.timeline and not self.settings.is_lossless:
+            if state.timeline != writer.timeline and not self.settings.is_lossless:
                 # Another process may have taken over in the lost records. Give it time to say so.
                 await self._host.sleep(RETURN_MS)
-                await self._check_witnesses(writer, look.timeline)
-            await writer.confirm(look.timeline)
+                await self._check_witnesses(writer, state.timeline)
+            await writer.confirm(state.timeline)
         except JournalError as error:
             self._failed(error)
             return False

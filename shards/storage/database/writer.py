@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
-from quorate.shards.storage.database.journal import Journal, JournalError, Look, Record
+from quorate.shards.storage.database.journal import Journal, JournalError, JournalState, Record
 from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.shipping import Message
 from quorate.shards.storage.database.steps import BODY_BYTES, bodies_of
@@ -88,22 +88,22 @@ class Writer:
         self.acknowledged = self._unsent.popleft()
         self._kept.add(self.acknowledged)
 
-    async def repair(self, look: Look) -> int:
+    async def repair(self, state: JournalState) -> int:
         """Sends the records that the journal lacks, and returns how many of them were acknowledged before.
         They keep their writer and their timeline, so no standby takes over while some are missing.
 
         Raises :class:`Deposed` and :class:`JournalError`.
         """
-        head = look.head
-        if look.is_copy or head.cluster != self._last.cluster:
+        head = state.head
+        if state.is_copy or head.cluster != self._last.cluster:
             raise Deposed("the database was restored or recovered")
-        if look.timeline < self.timeline:
+        if state.timeline < self.timeline:
             raise JournalError(
-                f"the server is on timeline {look.timeline}, but the journal was on {self.timeline}: it may "
+                f"the server is on timeline {state.timeline}, but the journal was on {self.timeline}: it may "
                 f"be a previous primary; if it was restored or upgraded, run {RECOVER_COMMAND} once, and "
                 "then restart this process"
             )
-        if look.timeline == self.timeline and head.seq < self.acknowledged.seq:
+        if state.timeline == self.timeline and head.seq < self.acknowledged.seq:
             # Two replicas of one server get the same timeline when each is promoted. If this writer went on
             # at both, a standby would take over at the one that it has left.
             self._journal.seek(self.timeline)
@@ -119,7 +119,7 @@ class Writer:
             raise Deposed("another process has taken over")
         for record in (*self._kept, *self._unsent):
             if record.seq > head.seq:
-                await self._journal.append(record, former, look.timeline)
+                await self._journal.append(record, former, state.timeline)
                 former = record.writer
         return max(0, self.acknowledged.seq - head.seq)
 

@@ -14,7 +14,7 @@ from quorate.bench.verify.world.database.invariants import Commit
 from quorate.bench.verify.world.database.server import SINCE_RECORDS, Server
 from quorate.bench.verify.world.tasks import Future
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.storage.database.journal import JournalError, Look, Record, Report
+from quorate.shards.storage.database.journal import JournalError, JournalState, Record, Report
 
 T = TypeVar("T")
 
@@ -101,7 +101,7 @@ class SimJournal:
     async def create(self, first: Record) -> None:
         await self._ask(partial(self._server.create, first))
 
-    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
         return await self._ask(partial(self._server.look, report, forget))
 
     async def since(self, seq: int) -> Sequence[Record]:

@@ -19,7 +19,7 @@ from quorate.bench.verify.world.database.server import Row, Server, contains
 from quorate.primitives.errors import InvariantViolation
 from quorate.shards.storage.database import steps
 from quorate.shards.storage.database.follower import Caches, Follower
-from quorate.shards.storage.database.journal import JournalError, Look, Record, Report, finish
+from quorate.shards.storage.database.journal import JournalError, JournalState, Record, Report, finish
 from quorate.shards.storage.database.shipping import Cache
 from quorate.shards.storage.store.batch import FAMILIES
 from quorate.shards.storage.store.rocks import RocksStore
@@ -228,7 +228,7 @@ class _Reader:
     async def since(self, seq: int) -> list[Record]:
         return self._server.since(seq)
 
-    async def look(self, report: Report | None = None, forget: object = ()) -> Look:
+    async def look(self, report: Report | None = None, forget: object = ()) -> JournalState:
         return self._server.look()
 
     async def create(self, first: Record) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from quorate.bench.verify.world.clock import Heap
-from quorate.shards.storage.database.journal import JournalError, Look, NoJournal, Record, Report
+from quorate.shards.storage.database.journal import JournalError, JournalState, NoJournal, Record, Report
 from quorate.shards.storage.database.steps import RECORD_BYTES
 
 SINCE_RECORDS: Final = 4000
@@ -89,7 +89,7 @@ class Server:
         records = (row.record for row in self.rows[start : start + count])
         return [one._replace(body=one.body if one.seq > seq else b"", turns=False) for one in records]
 
-    def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+    def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
         """``journal_look``."""
         newest, now_ms, rows = self._newest(), self._heap.now_ms, self.rows
         if report is not None:
@@ -98,7 +98,7 @@ class Server:
         for gone in forget:
             self._reports.pop(gone, None)
         size = newest.total - (rows[newest.first - 2].total if newest.first > 1 else 0)
-        return Look(
+        return JournalState(
             newest.record._replace(body=b"", turns=False),
             now_ms - newest.written_ms,
             self.timeline,

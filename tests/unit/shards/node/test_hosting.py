@@ -19,13 +19,13 @@ def hosted(test):
     """Runs a test as a guest, with an engine that asks for no round by itself."""
 
     async def main():
-        rig = Rig(owns_loop=True)
+        rig = Rig()
         rig.engine.idle_ms = 2000 * int(GUARD_S)
         with trio.fail_after(GUARD_S):
             await test(rig)
 
     def run():
-        Host().run(main)
+        Host(may_pace=True).run(main)
 
     return run
 
@@ -35,7 +35,7 @@ async def next_round(rig, probe=bool):
     send, receive = trio.open_memory_channel(1)
     rig.engine.first.append(Effects())
     rig.engine.between = lambda: send.send_nowait(probe())
-    rig.waker.wake()
+    rig.loop.wake()
     return await receive.receive()
 
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
-from types import SimpleNamespace
 
 import pytest
 import trio
@@ -13,11 +11,11 @@ import trio.testing
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.links.poller import SystemPoller
-from quorate.shards.node.driver import HOLD_MS, DirectWait, Driver, Waker
+from quorate.shards.node.driver import Driver
 from quorate.shards.node.effects import EffectRunner
+from quorate.shards.node.loops import HOLD_MS, new_loop
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.store import StoreFailed
-from quorate.shards.runtime.process.round_pacing import INTERVAL_MAX_S, Gathering
 from tests.helpers.waiting import GUARD_S
 
 
@@ -85,15 +83,15 @@ class FakeClients:
 
 
 class Rig:
-    def __init__(self, *, owns_loop: bool = False, gathering: Gathering | None = None) -> None:
+    def __init__(self) -> None:
         self.engine = FakeEngine()
         self.said = Said()
         self.poller = SystemPoller()
-        self.waker = Waker(self.poller, DirectWait(self.poller, gathering) if owns_loop else None)
+        self.loop = new_loop(self.poller)
         self.readies = 0
         names = {NodeId(1): "a", NodeId(2): "b"}
         effects = EffectRunner(FakePeers(self.said), FakeClients(self.said), names)
-        self.driver = Driver(self.engine, self.engine, self.waker, effects, self._ready)
+        self.driver = Driver(self.engine, self.engine, self.loop, effects, self._ready)
 
     def _ready(self) -> None:
         self.readies += 1
@@ -150,7 +148,7 @@ async def test_repeated_wake_ups_cause_one_round(autojump_clock: trio.testing.Mo
     async with Rig().running() as rig:
         before = len(rig.engine.rounds)
         for _ in range(100):
-            rig.waker.wake()
+            rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         assert len(rig.engine.rounds) == before + 1
 
@@ -159,7 +157,7 @@ async def test_a_wake_up_during_a_round_is_not_lost(autojump_clock: trio.testing
     async with Rig().running() as rig:
         before = len(rig.engine.rounds)
         rig.engine.effects.append(Effects(wake_in_ms=0))
-        rig.waker.wake()
+        rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         assert len(rig.engine.rounds) == before + 2
 
@@ -181,7 +179,7 @@ async def test_an_earlier_deadline_after_a_wake_up_is_kept(autojump_clock: trio.
     async with Rig().running() as rig:
         await trio.sleep(0.5)
         rig.engine.effects.append(Effects(wake_in_ms=5))
-        rig.waker.wake()
+        rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         last = rig.engine.rounds[-1]
         await trio.sleep(0.1)
@@ -236,7 +234,7 @@ async def test_readiness_is_reported_once(autojump_clock: trio.testing.MockClock
         assert rig.readies == 0
         rig.engine.ready = True
         for _ in range(3):
-            rig.waker.wake()
+            rig.loop.wake()
             await trio.testing.wait_all_tasks_blocked()
         assert rig.readies == 1
 
@@ -244,16 +242,16 @@ async def test_readiness_is_reported_once(autojump_clock: trio.testing.MockClock
 async def test_wake_ups_during_a_sync_wait_for_its_end(autojump_clock: trio.testing.MockClock) -> None:
     async with Rig().running() as rig:
         rig.engine.effects.append(Effects(sync_round=3))
-        rig.waker.wake()
+        rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         before = len(rig.engine.rounds)
-        rig.waker.wake()
+        rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         assert len(rig.engine.rounds) == before
         rig.poller.run_sync_soon(rig.driver.synced, 3)
         await trio.testing.wait_all_tasks_blocked()
         assert len(rig.engine.rounds) == before + 1
-        rig.waker.wake()
+        rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         assert len(rig.engine.rounds) == before + 2
 
@@ -261,59 +259,12 @@ async def test_wake_ups_during_a_sync_wait_for_its_end(autojump_clock: trio.test
 async def test_a_slow_sync_delays_a_round_for_a_limited_time(autojump_clock: trio.testing.MockClock) -> None:
     async with Rig().running() as rig:
         rig.engine.effects.append(Effects(sync_round=3))
-        rig.waker.wake()
+        rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         began = trio.current_time()
         await trio.sleep(0.1)
         between = [at - began for at in rig.engine.rounds if at > began]
         assert HOLD_MS / 1000 <= between[0] <= HOLD_MS / 1000 + 1e-6
-
-
-async def test_rounds_for_a_stream_of_packets_skip_the_event_loop_but_other_tasks_run() -> None:
-    rig = Rig(owns_loop=True)
-    rig.engine.first = [Effects()] * 10_000  # Each round takes one off the front, which must be quick.
-    rig.engine.between = lambda: rig.poller.run_sync_soon(rig.waker.wake)
-    passes = 0
-    with trio.fail_after(60):
-        with closing(rig.poller):
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(rig.driver.run, rig.said)
-                while len(rig.engine.rounds) < 1000:
-                    await trio.lowlevel.checkpoint()
-                    passes += 1
-                nursery.cancel_scope.cancel()
-    assert 0 < passes < 1000
-
-
-@pytest.mark.parametrize(("wake_in_ms", "pauses"), [(1000, True), (0, False)])
-async def test_a_node_that_gathers_input_pauses_unless_it_has_work_left(
-    wake_in_ms: int, pauses: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    slept: list[float] = []
-    clock = SimpleNamespace(monotonic=time.monotonic, sleep=slept.append)
-    monkeypatch.setattr("quorate.shards.node.driver.time", clock)
-    always_queued = Gathering(time.monotonic() - 1, lambda: 1000, iter(range(10**9)).__next__)
-    rig = Rig(owns_loop=True, gathering=always_queued)
-    rig.engine.idle_ms = wake_in_ms
-    with trio.fail_after(GUARD_S), closing(rig.poller):
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(rig.driver.run, rig.said)
-            while len(rig.engine.rounds) < 200:  # So other tasks run between the rounds.
-                await trio.lowlevel.checkpoint()
-            nursery.cancel_scope.cancel()
-    assert bool(slept) == pauses
-    assert all(0 <= seconds <= INTERVAL_MAX_S for seconds in slept)
-
-
-async def test_a_node_with_its_own_event_loop_waits_for_the_end_of_a_sync() -> None:
-    async with Rig(owns_loop=True).running() as rig:
-        for number in range(1, 20):
-            rig.engine.effects.append(Effects(sync_round=number))
-            rig.waker.wake()
-            await trio.testing.wait_all_tasks_blocked()
-            rig.poller.run_sync_soon(rig.driver.synced, number)
-            await trio.testing.wait_all_tasks_blocked()
-            assert rig.engine.synced[-1] == number
 
 
 async def test_work_of_the_drivers_own_task_is_done_before_others_run(
@@ -324,15 +275,15 @@ async def test_work_of_the_drivers_own_task_is_done_before_others_run(
 
     def first() -> None:
         done.append("first")
-        assert rig.waker.soon(second)
-        assert rig.waker.soon(second)
+        assert rig.loop.soon(second)
+        assert rig.loop.soon(second)
 
     def second() -> None:
         done.append("second")
 
-    rig.engine.between = lambda: rig.waker.soon(first) and done.append("round")
+    rig.engine.between = lambda: rig.loop.soon(first) and done.append("round")
     rig.engine.first.append(Effects())
     async with rig.running():
         assert done == ["round", "first", "second"]
-        assert not rig.waker.soon(first)  # This task can wake others itself.
-    assert not rig.waker.soon(first)
+        assert not rig.loop.soon(first)  # This task can wake others itself.
+    assert not rig.loop.soon(first)

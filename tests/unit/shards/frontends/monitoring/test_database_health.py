@@ -21,7 +21,7 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.telemetry.counts import Durations
 from quorate.shards.storage.database import full_disk
 from quorate.shards.storage.database.growth import VACUUM_MS, Growth
-from quorate.shards.storage.database.journal import Look, Record, Report, objection
+from quorate.shards.storage.database.journal import JournalState, Record, Report, objection
 from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.precedence import Precedence
 from quorate.shards.storage.database.roles import RoleSettings
@@ -52,7 +52,7 @@ def described(*others, size=MIB, **fields):
             "overdue_ms": 0,
             "recent_commits_us": [],
             "growth": Growth(),
-            "look": Look(HEAD, 0, 1, False, size, [report("p0"), *others]),
+            "journal_state": JournalState(HEAD, 0, 1, False, size, [report("p0"), *others]),
             "follower": SimpleNamespace(is_whole=True, cache=SimpleNamespace(copy_bytes=10 * MIB)),
             **fields,
         }
@@ -121,7 +121,7 @@ def test_only_a_standby_that_reports_and_has_caught_up_counts(other, state, reas
 def test_a_standby_that_lacks_a_machine_of_the_active_process_does_not_count():
     has, lacks = (Ports({}, None, b"", machines=machines).encode() for machines in (("Tally 1",), ()))
     reports = [report("p0", "active", ports=has), report("p1", ports=lacks), report("p2", ports=has)]
-    database = described(look=Look(HEAD, 0, 1, False, MIB, reports))
+    database = described(journal_state=JournalState(HEAD, 0, 1, False, MIB, reports))
     assert states(database) == [("p0", "active"), ("p1", "unfit"), ("p2", "standby")]
     assert list(health(database)) == ["p1 lacks the machine Tally 1."]
 
@@ -132,8 +132,8 @@ def knowing(name, machines, role="standby", **fields):
 
 def test_an_active_process_warns_that_it_lacks_a_machine_of_another():
     def warning(*reports):
-        look = Look(HEAD, 0, 1, False, MIB, reports)
-        roles = SimpleNamespace(id=b"p0", role="active", warning="", look=look)
+        journal_state = JournalState(HEAD, 0, 1, False, MIB, reports)
+        roles = SimpleNamespace(id=b"p0", role="active", warning="", journal_state=journal_state)
         roles.follower = SimpleNamespace(cache=None)
         return DatabaseProcess(roles, str, "quorate").warning
 
@@ -159,7 +159,7 @@ def test_a_standby_gives_way_to_a_ready_one_with_better_machines(active, own, ot
     roles = SimpleNamespace(id=b"p1", settings=RoleSettings("p1", "p1:1"))
     precedence = Precedence(roles)
     for reports in ([knowing("p0", active, "active"), *standbys], standbys):  # It stops, and is not listed.
-        roles.look = Look(HEAD, 0, 1, False, MIB, reports)
+        roles.journal_state = JournalState(HEAD, 0, 1, False, MIB, reports)
         precedence.check()
         assert roles.gives_way == gives_way
 
@@ -179,7 +179,7 @@ def test_a_full_disk_ends_the_active_process_only_if_a_standby_has_its_machines(
             id=b"p0",
             role="active",
             problem="",
-            look=Look(HEAD, 0, 1, False, MIB, reports),
+            journal_state=JournalState(HEAD, 0, 1, False, MIB, reports),
             follower=SimpleNamespace(cache=SimpleNamespace(store=store)),
         )
     )
@@ -257,13 +257,13 @@ def test_top_says_when_no_process_answers():
 
 
 def test_only_an_objection_that_names_the_command_calls_for_recover():
-    look = Look(HEAD, 0, 1, False, 0, [])
+    journal_state = JournalState(HEAD, 0, 1, False, 0, [])
     [family] = (one for one in DATABASE_FAMILIES if one.name == "database_needs_recover")
     for changed, needs in (
-        (look._replace(is_copy=True), 1),
-        (look._replace(timeline=2), 1),
-        (look._replace(reports=[report("p1", seen=10)]), 1),
-        (look._replace(head=HEAD._replace(timeline=0)), 0),
+        (journal_state._replace(is_copy=True), 1),
+        (journal_state._replace(timeline=2), 1),
+        (journal_state._replace(reports=[report("p1", seen=10)]), 1),
+        (journal_state._replace(head=HEAD._replace(timeline=0)), 0),
     ):
         status = described(role="standby", problem=objection(changed, False))
         assert family.read(DatabaseMeasurement(status, Durations())) == needs
@@ -272,7 +272,7 @@ def test_only_an_objection_that_names_the_command_calls_for_recover():
 @pytest.mark.parametrize(
     ("fields", "said"),
     [
-        ({"role": "loading", "look": None}, "It is connecting to the database.\n\n"),
+        ({"role": "loading", "journal_state": None}, "It is connecting to the database.\n\n"),
         ({"role": "loading"}, "Then it can take over.\np1 (p1:1) is active."),
         (
             {"role": "standby", "problem": "gone"},
@@ -290,8 +290,12 @@ def test_a_process_without_a_node_says_why_it_waits(fields, said):
     [(100, 0, []), (6000, 0, ["it is far behind"]), (100, 6000, ["it is far behind"])],
 )
 def test_a_standby_is_ready_only_while_it_keeps_up(lag_ms, overdue_ms, problems):
-    look = Look(HEAD, 0, 1, False, MIB, [report("p0", lag_ms=lag_ms), report("p1", lag_ms=9000)])
-    roles = SimpleNamespace(id=b"p0", role="standby", problem="", look=look, overdue_ms=overdue_ms)
+    journal_state = JournalState(
+        HEAD, 0, 1, False, MIB, [report("p0", lag_ms=lag_ms), report("p1", lag_ms=9000)]
+    )
+    roles = SimpleNamespace(
+        id=b"p0", role="standby", problem="", journal_state=journal_state, overdue_ms=overdue_ms
+    )
     found = standby_checks(DatabaseProcess(roles, str, "quorate"))
     assert [check.problem for check in found if check.problem] == problems
 

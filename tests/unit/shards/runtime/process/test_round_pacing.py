@@ -11,7 +11,7 @@ from quorate.shards.runtime.process.round_pacing import (
     REVIEW_S,
     SCARCE_S,
     SENDERS_MIN,
-    Gathering,
+    RoundPacer,
     queued_s,
 )
 
@@ -19,14 +19,14 @@ from quorate.shards.runtime.process.round_pacing import (
 class Machine:
     def __init__(self):
         self.now, self.queued, self.senders = 100.0, 7.0, 0
-        self.gathering = Gathering(self.now, lambda: self.senders, lambda: self.queued)
+        self.pacer = RoundPacer(self.now, lambda: self.senders, lambda: self.queued)
 
     def run(self, *, senders, queued_share, seconds=1.1 * REVIEW_S):
         """Returns the interval after that time."""
         self.senders = senders
         self.now += seconds
         self.queued += seconds * queued_share
-        return self.gathering.interval_s(self.now)
+        return self.pacer.interval_s(self.now)
 
 
 @pytest.mark.parametrize(("senders", "queued_share"), [(1, 0.9), (SENDERS_MIN - 1, 0.9), (10_000, 0.02)])

@@ -1,4 +1,4 @@
-"""Measures the rows that this node wants to copy, and claims room for them on the nodes that get them."""
+"""Measures the rows that this node wants to copy, and requests room for them on the nodes that get them."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from quorate.primitives.levels import LEVEL_OF_CLAIMS
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.records import U16
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.copying.claims import Claims
+from quorate.shards.engine.copying.incoming import IncomingCopies
 from quorate.shards.engine.copying.pace import Pace
-from quorate.shards.engine.copying.wire import Claim, Stage, decode_grant, encode_claim
+from quorate.shards.engine.copying.wire import SpaceRequest, Stage, decode_grant, encode_request
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.store import StateView, Store
@@ -36,19 +36,19 @@ _Range = tuple[bytes, bytes | None]
 _OWNED: Final = host_prefix(GROUP_SLOT, HostTable.OWNED)
 
 
-class Permit:
-    """The right to send one copy. Its holder reads ``is_granted`` and ``is_refused``, and sets ``copied``."""
+class OutgoingCopy:
+    """A copy to send. Its sender reads ``is_granted`` and ``is_refused``, and sets ``copied``."""
 
     def __init__(
         self,
-        claim: Claim,
+        request: SpaceRequest,
         source: GroupDriver,
         rows: StateView,
         ranges: Sequence[_Range],
         node: NodeId | None,
     ) -> None:
-        """``node`` gets the copy. None stands for all nodes of the claim's group."""
-        self.claim = claim
+        """``node`` gets the copy. None stands for all nodes of the request's group."""
+        self.request = request
         self.source: Final = source
         self.node: Final = node
         self.is_granted = False
@@ -86,10 +86,10 @@ class Permit:
         pace.took(now_ms, size, count)
 
 
-class Permits:
-    """The permits for all copies that this node sends."""
+class OutgoingCopies:
+    """All copies that this node sends."""
 
-    def __init__(self, context: NodeContext, store: Store, claims: Claims) -> None:
+    def __init__(self, context: NodeContext, store: Store, incoming_copies: IncomingCopies) -> None:
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._working: Final = context.working_peers
@@ -98,20 +98,20 @@ class Permits:
         self._unclaimed_bytes: Final = context.settings.unclaimed_bytes
         self._work: Final = context.measuring_work
         self._store: Final = store
-        self._claims: Final = claims
-        self._open: Final[dict[int, Permit]] = {}
-        self._measuring: Final[list[Permit]] = []
+        self._incoming_copies: Final = incoming_copies
+        self._open: Final[dict[int, OutgoingCopy]] = {}
+        self._measuring: Final[list[OutgoingCopy]] = []
         self._pace: Final = Pace(BYTES_A_SECOND)
         self._last = int.from_bytes(context.boot_id[:7], "big")
-        """The number of the latest claim. A node may still have claims from before this one's restart."""
+        """The number of the latest request. A node may still have requests from before this one's restart."""
 
-    def for_snapshot(self, now_ms: int, driver: GroupDriver, node: NodeId) -> Permit:
+    def for_snapshot(self, now_ms: int, driver: GroupDriver, node: NodeId) -> OutgoingCopy:
         """Asks for room for a snapshot of a group on ``node``."""
         # Even an empty group has a row for each of its slots. Without those, most are measured at once.
         ranges: list[_Range] = [(b"", _OWNED), (after(_OWNED) or b"", None)]
         return self._ask(now_ms, driver, ranges, group=driver.group, move=0, node=node)
 
-    def for_move(self, now_ms: int, driver: GroupDriver, move: SlotMove) -> Permit:
+    def for_move(self, now_ms: int, driver: GroupDriver, move: SlotMove) -> OutgoingCopy:
         """Asks for room for moving slots, on all nodes of the group that gets them."""
         ranges = under([U16.pack(slot) for slot in move.slots])
         return self._ask(now_ms, driver, ranges, group=move.target, move=move.id, node=None)
@@ -125,26 +125,26 @@ class Permits:
         group: GroupId,
         move: int,
         node: NodeId | None,
-    ) -> Permit:
+    ) -> OutgoingCopy:
         self._last += 1
-        claim = Claim(self._last, Stage.MEASURING, group, move, size=0, stored=0, copied=0)
-        permit = Permit(claim, source, self._store.state(source.group, source.epoch), ranges, node)
-        self._open[claim.number] = permit
-        permit.begin_measuring(now_ms)
-        self._measure(now_ms, permit)
-        return permit
+        request = SpaceRequest(self._last, Stage.MEASURING, group, move, size=0, stored=0, copied=0)
+        copy = OutgoingCopy(request, source, self._store.state(source.group, source.epoch), ranges, node)
+        self._open[request.number] = copy
+        copy.begin_measuring(now_ms)
+        self._measure(now_ms, copy)
+        return copy
 
-    def end(self, permit: Permit) -> None:
+    def end(self, copy: OutgoingCopy) -> None:
         """Gives back the room of a copy that is done, or no longer wanted."""
-        if self._open.pop(permit.claim.number, None) is None:
+        if self._open.pop(copy.request.number, None) is None:
             return
-        if permit in self._measuring:
-            self._measuring.remove(permit)
-        for node in permit.answers:
+        if copy in self._measuring:
+            self._measuring.remove(copy)
+        for node in copy.answers:
             if node == self._node:
-                self._claims.forget(node, permit.claim.number)
+                self._incoming_copies.forget(node, copy.request.number)
             elif self._is_asked(node):
-                self._send(node, Priority.CONTROL, encode_claim(permit.claim._replace(stage=Stage.ENDED)))
+                self._send(node, Priority.CONTROL, encode_request(copy.request._replace(stage=Stage.ENDED)))
 
     @property
     def is_idle(self) -> bool:
@@ -160,68 +160,66 @@ class Permits:
         if self._measuring and not self._pace.wait_ms(now_ms):
             self._measure(now_ms, self._measuring.pop(0))
 
-    def _measure(self, now_ms: int, permit: Permit) -> None:
-        permit.measure(now_ms, self._pace, self._work)
-        if permit.is_measuring:
-            self._measuring.append(permit)
-        elif permit.measured <= self._unclaimed_bytes:
-            self.end(permit)
-            permit.is_granted, permit.is_refused = True, False
+    def _measure(self, now_ms: int, copy: OutgoingCopy) -> None:
+        copy.measure(now_ms, self._pace, self._work)
+        if copy.is_measuring:
+            self._measuring.append(copy)
+        elif copy.measured <= self._unclaimed_bytes:
+            self.end(copy)
+            copy.is_granted, copy.is_refused = True, False
         else:
-            size, source = permit.measured, permit.source
+            size, source = copy.measured, copy.source
             stored = min(size, self._store.stored_bytes_max(source.group, source.epoch))
-            permit.claim = permit.claim._replace(stage=Stage.MEASURED, size=size, stored=stored)
-            permit.again_ms = now_ms + AGAIN_MS + AGAIN_FACTOR * (now_ms - permit.began_ms)
-            self._repeat(now_ms, permit)
+            copy.request = copy.request._replace(stage=Stage.MEASURED, size=size, stored=stored)
+            copy.again_ms = now_ms + AGAIN_MS + AGAIN_FACTOR * (now_ms - copy.began_ms)
+            self._repeat(now_ms, copy)
 
     def tick(self, now_ms: int) -> None:
-        """Repeats the claims that are due."""
-        for permit in self._open.values():
-            if now_ms >= permit.repeat_ms:
-                self._repeat(now_ms, permit)
-            if permit.is_refused and now_ms >= permit.again_ms:
-                permit.begin_measuring(now_ms)
-                self._measuring.append(permit)
+        """Repeats the requests that are due."""
+        for copy in self._open.values():
+            if now_ms >= copy.repeat_ms:
+                self._repeat(now_ms, copy)
+            if copy.is_refused and now_ms >= copy.again_ms:
+                copy.begin_measuring(now_ms)
+                self._measuring.append(copy)
 
-    def _repeat(self, now_ms: int, permit: Permit) -> None:
-        permit.repeat_ms = now_ms + (WAITING_REPEAT_MS if permit.is_refused else REPEAT_MS)
-        permit.answers = {
-            node: permit.answers.get(node) for node in self._nodes(permit) if self._is_asked(node)
-        }
-        self._tell(now_ms, permit)
-        self._conclude(now_ms, permit)
+    def _repeat(self, now_ms: int, copy: OutgoingCopy) -> None:
+        copy.repeat_ms = now_ms + (WAITING_REPEAT_MS if copy.is_refused else REPEAT_MS)
+        copy.answers = {node: copy.answers.get(node) for node in self._nodes(copy) if self._is_asked(node)}
+        self._tell(now_ms, copy)
+        self._conclude(now_ms, copy)
 
-    def _tell(self, now_ms: int, permit: Permit) -> None:
-        claim = permit.claim._replace(copied=permit.copied)
-        if permit.is_granted:
-            claim = claim._replace(stage=Stage.STARTED)
-        for node in permit.answers:
+    def _tell(self, now_ms: int, copy: OutgoingCopy) -> None:
+        request = copy.request._replace(copied=copy.copied)
+        if copy.is_granted:
+            request = request._replace(stage=Stage.STARTED)
+        for node in copy.answers:
             if node != self._node:
-                self._send(node, Priority.CONTROL, encode_claim(claim))
+                self._send(node, Priority.CONTROL, encode_request(request))
             else:
-                permit.answers[node] = self._claims.take(now_ms, node, claim)
+                copy.answers[node] = self._incoming_copies.take(now_ms, node, request)
 
-    def _conclude(self, now_ms: int, permit: Permit) -> None:
-        """Grants a permit once all nodes have, and takes it back once one refuses."""
-        answers = list(permit.answers.values())
-        permit.is_refused = False in answers
-        if permit.is_refused:
-            permit.is_granted = False
-        elif not permit.is_granted and permit.claim.stage == Stage.MEASURED and all(answers):
-            permit.is_granted = True
+    def _conclude(self, now_ms: int, copy: OutgoingCopy) -> None:
+        """Grants a copy once all nodes have, and takes it back once one refuses."""
+        answers = list(copy.answers.values())
+        copy.is_refused = False in answers
+        if copy.is_refused:
+            copy.is_granted = False
+        elif not copy.is_granted and copy.request.stage == Stage.MEASURED and all(answers):
+            copy.is_granted = True
             # Before the first rows, or a node would ask again for the room that those have taken.
-            self._tell(now_ms, permit)
+            self._tell(now_ms, copy)
 
-    def _nodes(self, permit: Permit) -> list[NodeId]:
-        if permit.node is not None:
-            return [permit.node]
+    def _nodes(self, copy: OutgoingCopy) -> list[NodeId]:
+        if copy.node is not None:
+            return [copy.node]
         cluster = self._cluster.state
-        placed = () if cluster is None else cluster.placements.get(permit.claim.group, ())
+        placed = () if cluster is None else cluster.placements.get(copy.request.group, ())
         return [replica.node for replica in placed]
 
     def _is_asked(self, node: NodeId) -> bool:
-        """A node that is down gets the rows later, by a snapshot with a claim of its own. An older release
-        knows no claims."""
+        """A node that is down gets the rows later, by a snapshot with a request of its own. An older release
+        knows no requests."""
         return node == self._node or (
             node in self._working and self._levels.get(node, FORMER_LEVELS).know(LEVEL_OF_CLAIMS)
         )
@@ -229,7 +227,7 @@ class Permits:
     def answered(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Takes a peer's GRANT section. Raises ProtocolError."""
         number, is_granted = decode_grant(payload)
-        permit = self._open.get(number)
-        if permit is not None and node in permit.answers:
-            permit.answers[node] = is_granted
-            self._conclude(now_ms, permit)
+        copy = self._open.get(number)
+        if copy is not None and node in copy.answers:
+            copy.answers[node] = is_granted
+            self._conclude(now_ms, copy)

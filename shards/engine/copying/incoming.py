@@ -8,35 +8,36 @@ from typing import Final
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.wire.status import IncomingCopy
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.copying.wire import Claim, RoomReport, Stage, decode_claim, encode_grant
+from quorate.shards.engine.copying.wire import RoomReport, SpaceRequest, Stage, decode_request, encode_grant
 from quorate.shards.replica.interfaces.effects import Priority
 
 JUDGE_MS: Final = 100
 LAPSE_MS: Final = 5000
-"""A claim that was not repeated for this long is forgotten."""
+"""A request that was not repeated for this long is forgotten."""
 WARY_MS: Final = 600_000
-"""For this long after a copy has run out of room, it must find more room than it claims. The store also
+"""For this long after a copy has run out of room, it must find more room than it requests. The store also
 frees the space of removed rows sooner for this long."""
 SHOWN_MAX: Final = 256
 
 
-class _Incoming:
+class _IncomingCopy:
     """A copy that is coming to this node, or waits for room."""
 
-    def __init__(self, claim: Claim) -> None:
-        self.claim = claim
+    def __init__(self, request: SpaceRequest) -> None:
+        self.request = request
         self.size = 0
         """The space that all its rows take on this disk."""
         self.heard_ms = 0
         self.is_granted = False
         self.extra = 0
-        """Bytes that it needs beyond its claim, since it has run out of room before. Without them, a copy
-        would start again for ever if it takes more than it claims, or if other processes copy to the disk."""
+        """Bytes that it needs beyond its request, since it has run out of room before. Without them, a copy
+        would start again for ever if it takes more than it requests, or if other processes copy to the
+        disk."""
         self.extra_until_ms = 0
 
     @property
     def is_measured(self) -> bool:
-        return self.claim.stage != Stage.MEASURING
+        return self.request.stage != Stage.MEASURING
 
     @property
     def is_refused(self) -> bool:
@@ -44,24 +45,24 @@ class _Incoming:
 
     @property
     def is_running(self) -> bool:
-        return self.is_granted and self.claim.stage == Stage.STARTED
+        return self.is_granted and self.request.stage == Stage.STARTED
 
     @property
     def needed(self) -> int:
         """The bytes that it has yet to put on the disk."""
-        claim = self.claim
+        request = self.request
         if not self.is_running:
             return self.size + self.extra
-        return self.size * max(0, claim.size - claim.copied) // max(1, claim.size)
+        return self.size * max(0, request.size - request.copied) // max(1, request.size)
 
 
-def _precedence(copy: _Incoming) -> tuple[bool, int, int]:
+def _precedence(copy: _IncomingCopy) -> tuple[bool, int, int]:
     """Running copies come first, and then snapshots, since groups lack a replica until those end. All nodes
     use one order, or two moves could each hold room that the other needs."""
-    return not copy.is_running, copy.claim.move, copy.claim.group
+    return not copy.is_running, copy.request.move, copy.request.group
 
 
-class Claims:
+class IncomingCopies:
     """The copies that other nodes, or this one, want to put on this node's disk."""
 
     def __init__(self, context: NodeContext, *, abandon_snapshot: Callable[[GroupId], None]) -> None:
@@ -69,28 +70,29 @@ class Claims:
         self._disk: Final = context.disk
         self._outbox: Final = context.outbox
         self._abandon_snapshot: Final = abandon_snapshot
-        self._copies: dict[tuple[NodeId, int], _Incoming] = {}
+        self._copies: dict[tuple[NodeId, int], _IncomingCopy] = {}
         self._judge_at_ms = 0
         self._wants_room_until_ms = 0
 
-    def claimed(self, now_ms: int, node: NodeId, payload: bytes) -> None:
-        """Answers a peer's CLAIM section. Raises ProtocolError."""
-        claim = decode_claim(payload)
-        if claim.stage == Stage.ENDED:
-            self.forget(node, claim.number)
+    def requested(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """Answers a peer's SPACE_REQUEST section. Raises ProtocolError."""
+        request = decode_request(payload)
+        if request.stage == Stage.ENDED:
+            self.forget(node, request.number)
             return
-        is_granted = self.take(now_ms, node, claim)
+        is_granted = self.take(now_ms, node, request)
         if is_granted is not None:
-            self._outbox.peer(node, Priority.CONTROL, encode_grant(claim.number, is_granted))
+            self._outbox.peer(node, Priority.CONTROL, encode_grant(request.number, is_granted))
 
-    def take(self, now_ms: int, node: NodeId, claim: Claim) -> bool | None:
-        """Notes a claim of ``node``. Returns whether the copy fits, or None if its size is not known yet."""
-        key = node, claim.number
+    def take(self, now_ms: int, node: NodeId, request: SpaceRequest) -> bool | None:
+        """Notes a request of ``node``. Returns whether the copy fits, or None if its size is not known
+        yet."""
+        key = node, request.number
         copy = self._copies.get(key)
-        is_new = copy is None or (copy.claim.size, copy.claim.stored) != (claim.size, claim.stored)
+        is_new = copy is None or (copy.request.size, copy.request.stored) != (request.size, request.stored)
         if copy is None:
-            copy = self._copies[key] = _Incoming(claim)
-        copy.claim, copy.heard_ms = claim, now_ms
+            copy = self._copies[key] = _IncomingCopy(request)
+        copy.request, copy.heard_ms = request, now_ms
         if is_new:
             self._judge(now_ms)
         return copy.is_granted if copy.is_measured else None
@@ -100,7 +102,7 @@ class Claims:
         self._copies.pop((node, number), None)
 
     def tick(self, now_ms: int) -> None:
-        """Forgets lapsed claims, and holds the others against the free space."""
+        """Forgets lapsed requests, and holds the others against the free space."""
         if self._copies and now_ms >= self._judge_at_ms:
             self._copies = {
                 key: copy for key, copy in self._copies.items() if now_ms - copy.heard_ms < LAPSE_MS
@@ -119,7 +121,7 @@ class Claims:
             if room is None:
                 copy.is_granted = True
                 continue
-            copy.size = room.size_here(copy.claim.size, copy.claim.stored)
+            copy.size = room.size_here(copy.request.size, copy.request.stored)
             if not copy.is_running:
                 copy.is_granted = not room.lacks(promised + copy.needed)
             elif not room.lets_finish(copy.size, promised + copy.needed):
@@ -129,17 +131,17 @@ class Claims:
             else:
                 self._wants_room_until_ms = now_ms + WARY_MS
 
-    def _revoke(self, now_ms: int, copy: _Incoming) -> None:
-        claim = copy.claim
+    def _revoke(self, now_ms: int, copy: _IncomingCopy) -> None:
+        request = copy.request
         copy.is_granted = False
         copy.extra += copy.size // 2
         copy.extra_until_ms = now_ms + WARY_MS
-        what = "moving slots" if claim.move else "a snapshot"
+        what = "moving slots" if request.move else "a snapshot"
         self._outbox.log_warning(
-            f"the disk has no room left for {what} of group {claim.group}; it is abandoned"
+            f"the disk has no room left for {what} of group {request.group}; it is abandoned"
         )
-        if not claim.move:  # The rows of a move are replicated state, which only its sender can delete.
-            self._abandon_snapshot(claim.group)
+        if not request.move:  # The rows of a move are replicated state, which only its sender can delete.
+            self._abandon_snapshot(request.group)
 
     @property
     def is_waiting(self) -> bool:
@@ -161,7 +163,7 @@ class Claims:
             return None
         promised = sum([copy.needed for copy in copies if copy.is_granted])
         refused = {
-            copy.claim.group: copy.needed for copy in copies if copy.is_refused and not copy.claim.move
+            copy.request.group: copy.needed for copy in copies if copy.is_refused and not copy.request.move
         }
         return RoomReport(room._replace(spare=room.spare - promised), refused)
 
@@ -169,10 +171,10 @@ class Claims:
         """The copies, for the node's status."""
         return [
             {
-                "group": copy.claim.group,
-                "move": copy.claim.move or None,
-                "bytes": copy.claim.size if copy.is_measured else None,
-                "copied": min(copy.claim.copied, copy.claim.size) if copy.is_granted else 0,
+                "group": copy.request.group,
+                "move": copy.request.move or None,
+                "bytes": copy.request.size if copy.is_measured else None,
+                "copied": min(copy.request.copied, copy.request.size) if copy.is_granted else 0,
                 "waits": copy.is_refused,
             }
             for copy in sorted(self._copies.values(), key=_precedence)[:SHOWN_MAX]

@@ -1,0 +1,205 @@
+"""The two loops that decide when the engine's driver runs a round.
+
+Both sleep until a packet arrives, until :meth:`Loop.wake` is called, or until the time that the last round
+asked for. They then collect everything that has arrived, so that one round handles it all. They poll all
+sockets of the node themselves, so a packet costs no other task's wake-up.
+
+A pass of trio costs as much as a small round. :class:`TrioLoop` pays that for each round. :class:`GuestLoop`
+does not, but it blocks its thread, so it needs trio in guest mode (``hosting.py``).
+"""
+
+from __future__ import annotations
+
+import select
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from functools import partial
+from typing import Final, NoReturn
+
+import trio
+
+from quorate.router.links.network import Poller
+from quorate.router.links.poller import SystemPoller
+from quorate.shards.node.hosting import HOST, Host
+from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.round_pacing import RoundPacer
+
+HOLD_MS: Final = 5
+"""While a sync runs, the next round waits for its end, at most this long. Entries that arrive meanwhile have
+to wait for the next sync anyway; one round for each sync, instead of one for each packet, saves CPU time."""
+DEADLINE_S: Final = 0.001
+"""A sleep keeps the existing deadline if that is within this distance of the wanted one. Moving a deadline
+costs more than the rest of a sleep."""
+
+Step = Callable[[], tuple[int, bool]]
+"""Runs a round. Returns the most ms until the next one, and whether the sleep until then is *held*.
+
+A sleep ends early when :meth:`Loop.wake` is called or a socket is readable. A held sleep ignores both. It
+ends after ``HOLD_MS`` at most, or when another thread wakes the poller, which normally means that a sync is
+done."""
+
+
+class Loop(ABC):
+    """Calls a :data:`Step` whenever a round is needed."""
+
+    def __init__(self) -> None:
+        self._is_called = False
+        self._is_running = False
+        """Whether the loop is the one that is running now, and not one of trio's other tasks."""
+        self._works: dict[Callable[[], object], None] = {}
+        """The callbacks that :meth:`soon` has queued, as an ordered set."""
+
+    @abstractmethod
+    async def run(self, step: Step) -> NoReturn:
+        """Calls ``step`` until cancelled. All input that has arrived is handled before each call."""
+
+    def wake(self) -> None:
+        """Wakes the loop, or skips its next sleep. It is cheap. Call it only on the event loop's thread."""
+        self._is_called = True
+
+    def clear(self) -> None:
+        """Clears pending wake-ups, at the start of the round that handles them."""
+        self._is_called = False
+
+    def soon(self, work: Callable[[], object]) -> bool:
+        """Queues ``work`` for the driver, which calls it before it sleeps or runs another round. This saves
+        passes of trio for clients in this process and their callers. A callback that is already queued runs
+        once.
+
+        Returns False, and queues nothing, if another task is running. That task can wake others instead.
+        """
+        if self._is_running:
+            self._works[work] = None
+        return self._is_running
+
+    def work(self) -> None:
+        """Calls the callbacks that :meth:`soon` has queued."""
+        while self._works:
+            works, self._works = self._works, {}
+            for work in works:
+                with Contained("the work of a client within the node"):
+                    work()
+
+
+class TrioLoop(Loop):
+    """A task that yields to trio after each round."""
+
+    def __init__(self, poller: Poller) -> None:
+        super().__init__()
+        self._poller: Final = poller
+        self._awaits_input = False
+        """Whether the task is in a sleep that is not held."""
+
+    def wake(self) -> None:
+        self._is_called = True
+        if self._awaits_input:
+            self._awaits_input = False
+            self._poller.wake()
+
+    async def run(self, step: Step) -> NoReturn:
+        try:
+            while True:
+                # Sleeps share a cancel scope, whose deadline moves, until one of them reaches it. A scope for
+                # each sleep would cost far more.
+                with trio.CancelScope() as timer:
+                    while True:
+                        self._is_running = True
+                        self._poller.take()
+                        wait_ms, held = step()
+                        self._is_running = False
+                        await self._sleep(timer, wait_ms, held)
+        finally:
+            self._is_running = False
+
+    async def _sleep(self, timer: trio.CancelScope, wait_ms: int, held: bool) -> None:
+        """Yields to other tasks even if it does not sleep."""
+        if wait_ms <= 0 or (self._is_called and not held):
+            await trio.lowlevel.checkpoint()
+            return
+        due = trio.current_time() + (min(wait_ms, HOLD_MS) if held else wait_ms) / 1000
+        if abs(due - timer.deadline) > DEADLINE_S:
+            timer.deadline = due
+        self._awaits_input = not held
+        try:
+            await (self._poller.wait_for_wake() if held else self._poller.wait())
+        finally:
+            self._awaits_input = False
+
+
+class Blocker:
+    """The clock of a :class:`GuestLoop`, and the calls in which it blocks. Tests replace it."""
+
+    def __init__(self, poller: SystemPoller) -> None:
+        self.now: Final = time.monotonic
+        self.sleep: Final = time.sleep
+        self.take: Final = poller.take
+        self._wakes: Final = select.poll()
+        self._wakes.register(poller.wakeup_read_fd, select.POLLIN)
+
+    def wait_for_wake(self, wait_s: float) -> bool:
+        """Waits until another thread wakes the poller, and ignores sockets. Returns False after a timeout."""
+        return bool(self._wakes.poll(wait_s * 1000))
+
+
+class GuestLoop(Loop):
+    """Runs rounds outside of any task, between the passes of trio."""
+
+    def __init__(self, poller: Poller, host: Host, blocker: Blocker, pacer: RoundPacer | None) -> None:
+        super().__init__()
+        self._poller: Final = poller
+        self._host: Final = host
+        self._blocker: Final = blocker
+        self._pacer: Final = pacer
+        self._due = 0.0
+        """When the next round is due."""
+        self._is_held = False
+
+    async def run(self, step: Step) -> NoReturn:
+        await self._host.serve_between_passes(self._poller, partial(self.serve, step))
+
+    def serve(self, step: Step) -> None:
+        """Runs rounds until trio has a pass to run. Checks for input at least once, unless it is held, so
+        that busy tasks cannot starve the engine."""
+        passes, blocker = self._host.passes, self._blocker
+        now = blocker.now
+        self._is_running = True
+        try:
+            while True:
+                wait_s = 0.0 if passes else max(0.0, self._due - now())
+                if self._is_held:
+                    if not blocker.wait_for_wake(wait_s) and now() < self._due:
+                        return
+                    wait_s = 0.0
+                blocker.take(0.0 if self._is_called else wait_s)
+                began = now()
+                if self._is_called or self._works or began >= self._due:
+                    wait_ms, self._is_held = step()
+                    self._due = now()
+                    if wait_ms <= 0 or self._pace(began, self._due):
+                        self._is_held = False
+                    else:
+                        self._due += (min(wait_ms, HOLD_MS) if self._is_held else wait_ms) / 1000
+                if passes:
+                    return
+        finally:
+            self._is_running = False
+
+    def _pace(self, began: float, ended: float) -> bool:
+        """Sleeps after a round that ran from ``began`` to ``ended``, so that more input gathers for the next
+        one. Returns False, without sleeping, if rounds are not being paced."""
+        interval_s = 0.0 if self._pacer is None else self._pacer.interval_s(ended)
+        left_s = interval_s - (ended - began)
+        if left_s > 0:
+            self._blocker.sleep(left_s)
+        return interval_s > 0
+
+
+def new_loop(poller: Poller) -> Loop:
+    """The loop that fits how trio runs. ``run_process`` chooses that for a node's own process."""
+    host = HOST.get()
+    if host is None or not isinstance(poller, SystemPoller):
+        return TrioLoop(poller)
+    blocker = Blocker(poller)
+    pacer = RoundPacer(blocker.now(), poller.count_senders) if host.may_pace else None
+    return GuestLoop(poller, host, blocker, pacer)
