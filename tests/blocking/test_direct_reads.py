@@ -22,8 +22,8 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, PermissionDenied
 from quorate.router.blocking import client_thread, direct, read_connection
 from quorate.router.wire.connection import CAPABILITIES
-from tests.blocking.test_processes import finish, start
 from tests.helpers.checker_story import UNKNOWN, Story
+from tests.helpers.client_programs import finish, start
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.steady import steady_cluster

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import quorate.blocking
-from tests.blocking.test_processes import finish, start
+from tests.helpers.client_programs import finish, start
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from quorate.bench.harness.nodes.process import NodeProcess
-from tests.cluster.test_restored_clusters import serve
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.etcd_client import EtcdClient
 from tests.helpers.ports import free_ports
+from tests.helpers.restored_nodes import serve
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]

@@ -19,8 +19,8 @@ from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirect
 from quorate.shards.storage.store.directory_lock import DirectoryLock
 from quorate.shards.storage.store.notes_file import NotesFile
 from quorate.shards.storage.store.small_file import write_small_file
-from tests.cluster.test_restored_clusters import run, serve
 from tests.helpers.devprocess import free_port
+from tests.helpers.restored_nodes import run, serve
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 USER = 4321

@@ -14,8 +14,8 @@ from quorate.ops.backups import old_locks
 from quorate.ops.cli.exits import Failure
 from quorate.ops.commands.cluster.recover import recover
 from quorate.ops.commands.cluster.snapshot import restore
-from tests.cluster.test_restored_clusters import run, serve
 from tests.helpers.devprocess import free_port
+from tests.helpers.restored_nodes import run, serve
 
 pytestmark = pytest.mark.cluster
 HOLDS: dict[str, tuple[float, Callable[[quorate.blocking.Client], object], float]] = {

@@ -13,7 +13,8 @@ from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import ROOT
 
 pytestmark = pytest.mark.cluster
-RUN = f"import runpy, sys; sys.path += [{str(ROOT)!r}]; runpy.run_module('tests.operators', {{}}, '__main__')"
+PROGRAM = "tests.scenarios.operators"
+RUN = f"import runpy, sys; sys.path += [{str(ROOT)!r}]; runpy.run_module({PROGRAM!r}, {{}}, '__main__')"
 """The checkout comes last, so that the compiled or planted packages run."""
 HEALTH = "shards/engine/health"
 PLANTED = {

@@ -20,10 +20,10 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.runtime.process.config import NodeConfig
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
+from tests.helpers.admin_requests import ask
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as run_quorate
 from tests.helpers.waiting import GUARD_S, guard_each_wait
-from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 NAMES = ("n1", "n2", "n3")

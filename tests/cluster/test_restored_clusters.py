@@ -12,26 +12,12 @@ import trio
 
 import quorate
 import quorate.blocking
-from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
+from tests.helpers.restored_nodes import run, serve
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
-
-
-def serve(data: Path, port: int, *more: str) -> NodeProcess:
-    node = NodeProcess(
-        ["--name", "n1", "--data", str(data), "--listen", f"127.0.0.1:{port}", *more],
-        data.with_suffix(".err"),
-    )
-    node.wait_until_ready()
-    return node
-
-
-def run(*words: str, url: str = "") -> None:
-    done = command(*words, url=url)
-    assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.long("faults")

@@ -14,11 +14,11 @@ import quorate
 from quorate import step
 from quorate.bench.harness.launcher import CODE
 from tests.compat.former import take_former_release
+from tests.helpers.admin_requests import ask
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as run_quorate
 from tests.helpers.nodeprocess import Cluster
 from tests.helpers.waiting import GUARD_S
-from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 RELEASE_1_0 = "16af584d"

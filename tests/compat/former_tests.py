@@ -41,8 +41,7 @@ LEFT_OUT: Final = (
     "languages",
     "packaging",
     "runner",
-    "soak",
-    "unattended",
+    "scenarios",
 )
 """Folders of ``tests`` that need the release's sources, or other releases."""
 LAUNCHERS: Final = (

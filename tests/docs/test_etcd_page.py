@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.test_examples import commands, matches
-from tests.docs.test_operators_guide import Shell
 from tests.helpers.devprocess import ROOT, Dev
+from tests.helpers.page_examples import commands, matches
+from tests.helpers.page_shell import Shell
 from tests.helpers.ports import free_ports
 
 pytestmark = pytest.mark.cluster

@@ -4,42 +4,23 @@ from __future__ import annotations
 
 import ast
 import os
-import re
 import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
 from quorate.testing import Node
 from tests.helpers.devprocess import ROOT, environment, loaded_command, program
-from tests.helpers.progress import as_if_quick
+from tests.helpers.page_examples import BLOCK, MARK, Example, commands, from_page, matches
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 PACKAGES = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
-BLOCK = re.compile(r"<!-- runnable -->\n```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-MARK = "@@ the command ended @@"
-
-
-class Example(NamedTuple):
-    """A runnable block."""
-
-    where: str
-    language: str
-    text: str
-
-
-def from_page(path: Path) -> Iterator[Example]:
-    text = path.read_text(encoding="utf-8")
-    for match in BLOCK.finditer(text):
-        line = text.count("\n", 0, match.start()) + 2
-        yield Example(f"{path.relative_to(ROOT)}:{line}", match[1], match[2])
 
 
 def from_docstrings(path: Path) -> Iterator[Example]:
@@ -72,25 +53,6 @@ def place(node: Node, tmp_path: Path) -> tuple[Path, dict[str, str]]:
     command.chmod(0o755)
     path = f"{command.parent}:{os.environ['PATH']}"
     return tmp_path, environment(QUORATE_URL=f"quorate://{node.address}", PATH=path)
-
-
-def commands(text: str) -> list[tuple[str, str]]:
-    """Commands of a console block, each with the output shown under it. A command goes on after ``> ``."""
-    found: list[tuple[str, str]] = []
-    for line in text.splitlines(keepends=True):
-        if line.startswith("$ "):
-            found.append((line[2:], ""))
-        elif line.startswith("> ") and not found[-1][1]:
-            found[-1] = (found[-1][0] + line[2:], "")
-        else:
-            found[-1] = (found[-1][0], found[-1][1] + line)
-    return found
-
-
-def matches(shown: str, seen: str) -> bool:
-    """Whether ``seen`` is what ``shown`` shows; ``...`` is any text of a line."""
-    pattern = "[^\n]*".join(re.escape(part) for part in shown.split("..."))
-    return any(re.fullmatch(pattern, text) for text in (seen, as_if_quick(seen)))
 
 
 @pytest.mark.parametrize("example", [pytest.param(one, id=one.where) for one in EXAMPLES])

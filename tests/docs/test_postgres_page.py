@@ -7,10 +7,10 @@ import pytest
 
 from quorate.bench.verify.postgres.server import PASSWORD
 from tests.docs.test_etcd_page import BLOCKS, FILES
-from tests.docs.test_examples import commands, matches
-from tests.docs.test_operators_guide import Shell
 from tests.helpers.databases import a_server
 from tests.helpers.devprocess import ROOT, free_port
+from tests.helpers.page_examples import commands, matches
+from tests.helpers.page_shell import Shell
 
 pytestmark = pytest.mark.cluster
 PAGE = (ROOT / "docs" / "run" / "postgres.md").read_text(encoding="utf-8")

@@ -17,9 +17,9 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 import yaml
 
-from tests.docs.test_examples import commands, matches
-from tests.docs.test_operators_guide import Shell
 from tests.helpers.devprocess import ROOT, free_port
+from tests.helpers.page_examples import commands, matches
+from tests.helpers.page_shell import Shell
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster

@@ -7,9 +7,9 @@ import re
 import pytest
 
 from tests.docs.test_etcd_page import BLOCKS, FILES
-from tests.docs.test_examples import commands, matches
-from tests.docs.test_operators_guide import Shell
 from tests.helpers.devprocess import ROOT, Dev
+from tests.helpers.page_examples import commands, matches
+from tests.helpers.page_shell import Shell
 
 pytestmark = pytest.mark.cluster
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.docs.test_etcd_page import BLOCKS, FILES
-from tests.docs.test_examples import commands
-from tests.docs.test_operators_guide import Shell
 from tests.helpers.devprocess import ROOT, Dev
+from tests.helpers.page_examples import commands
+from tests.helpers.page_shell import Shell
 from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster

@@ -21,8 +21,8 @@ from zipfile import ZipFile
 
 from quorate.ops.generators import version
 from quorate.primitives.version import VERSION
-from tests.docs.test_examples import from_page
 from tests.helpers.devprocess import ROOT
+from tests.helpers.page_examples import from_page
 from tests.packaging.light_client import EXTRAS, check_light_client
 from tests.packaging.outside import CLIENT, call, dev_cluster
 

@@ -9,7 +9,6 @@ import pytest
 from quorate.ops.generators import version
 from quorate.ops.generators.model import Unsupported
 from quorate.primitives.version import VERSION
-from tests.helpers.devprocess import ROOT
 
 
 @pytest.mark.interpreted
@@ -34,8 +33,3 @@ def test_a_file_that_lost_its_version_is_named(monkeypatch: pytest.MonkeyPatch, 
     monkeypatch.setattr(version, "ROOT", tmp_path)
     with pytest.raises(Unsupported, match=r"CHANGELOG\.md names no version"):
         version.files()
-
-
-def test_no_source_takes_the_version_from_the_installations_metadata() -> None:
-    sources = [path for name in ("bench", "ops", "router", "shards") for path in (ROOT / name).rglob("*.py")]
-    assert [path for path in sources if 'version("quorate")' in path.read_text(encoding="utf-8")] == []

@@ -10,10 +10,10 @@ import trio
 
 from quorate.router.slots import slot_of_name
 from quorate.shards.replica.system.state import GROUPS_AUTO
-from tests.operators.hosts import Hosts
-from tests.operators.promises import describe
-from tests.operators.scenes import play
-from tests.operators.simulated import MIB
+from tests.scenarios.operators.hosts import Hosts
+from tests.scenarios.operators.promises import describe
+from tests.scenarios.operators.scenes import play
+from tests.scenarios.operators.simulated import MIB
 
 LOG_BYTES = 2_000_000
 TIGHT = 3 * MIB // 2

@@ -11,9 +11,9 @@ import trio
 
 from quorate.ops.cli import common
 from quorate.ops.cli.exits import CONDITION
-from tests.operators.hosts import Hosts
-from tests.operators.run import NOTICE_S
-from tests.operators.scenes import play
+from tests.scenarios.operators.hosts import Hosts
+from tests.scenarios.operators.run import NOTICE_S
+from tests.scenarios.operators.scenes import play
 
 COMMANDS = (
     "rebalance",

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.docs.test_examples import from_page
 from tests.helpers.devprocess import ROOT, Dev, environment, quorate
+from tests.helpers.page_examples import from_page
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster

@@ -7,7 +7,7 @@ import pytest
 from quorate.primitives.types.etcd.machine import Op, QueryOp
 from quorate.primitives.types.etcd.machine_alarms import ALARMS_MAX, CORRUPT, NO_SPACE, decode_alarms
 from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut, Refused
-from tests.unit.primitives.test_etcd_machine import KeySpace
+from tests.helpers.etcd_key_space import KeySpace
 
 
 def test_no_space_refuses_puts_and_grants_until_the_last_alarm_is_disarmed() -> None:

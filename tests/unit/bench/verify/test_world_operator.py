@@ -11,7 +11,7 @@ from quorate.raftgroup.types import ReplicaId
 from quorate.shards.replica.system.levels import Levels
 from quorate.shards.replica.system.records import admit_record, member_record, place_record
 from quorate.shards.replica.system.state import ClusterState, Member, NodeState, PlacedReplica, ReplicaRole
-from tests.unit.shards.replica.system.test_cluster_state import Cluster
+from tests.helpers.cluster_state import Cluster
 
 GROUP = GroupId(1)
 

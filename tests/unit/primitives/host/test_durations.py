@@ -10,7 +10,7 @@ from quorate.primitives.host.layout import HOST_TARGET
 from quorate.primitives.levels import LEVEL_OF_FULL_DURATIONS
 from quorate.primitives.types.log.machine import SLACK_DIVISOR
 from quorate.primitives.wire.transaction_records import decode_outcomes
-from tests.unit.primitives.host.test_across import ONE, TWO, K, Stage
+from tests.helpers.two_phase_stage import ONE, TWO, K, Stage
 
 MS, SLOW_MS = 5000, 7000
 GRANTED = object()

@@ -6,7 +6,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, node_record
 from tests.helpers.local_group import EPOCH
-from tests.unit.primitives.host.test_across import Stage
+from tests.helpers.two_phase_stage import Stage
 
 
 def test_nothing_is_decided_or_forgotten_until_the_last_pause_ends():

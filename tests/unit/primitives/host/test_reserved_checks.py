@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.primitives.errors import Code
-from tests.unit.primitives.host.test_across import ONE, OTHER, K, Stage
+from tests.helpers.two_phase_stage import ONE, OTHER, K, Stage
 
 
 @pytest.mark.parametrize("exists", [False, True])

@@ -17,40 +17,15 @@ from quorate.router.wire.connection import decode_welcome, encode_hello
 from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.engine.engine import Engine
 from quorate.shards.node.node import run_node
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartError
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.frame_stream import FrameStream
-from tests.helpers.ports import free_port, free_ports
+from tests.helpers.ports import free_port
+from tests.helpers.running_node import a_config, running
 
 pytestmark = pytest.mark.cluster
-
-
-def a_config(tmp_path: Path, *, groups: int = 2) -> NodeConfig:
-    peer, client = [("127.0.0.1", port) for port in free_ports(2)]
-    return NodeConfig(
-        name="n1",
-        data=tmp_path / "n1",
-        listen=client,
-        peer=peer,
-        advertise=client,
-        cluster={"n1": peer},
-        groups=groups,
-        replicas=1,
-        engine=EngineSettings(tick_ms=5),
-    )
-
-
-@asynccontextmanager
-async def running(config: NodeConfig) -> AsyncIterator[None]:
-    async with trio.open_nursery() as nursery:
-        with trio.fail_after(60):
-            node = await nursery.start(run_node, config)
-            await node.ready.wait()
-        yield
-        nursery.cancel_scope.cancel()
 
 
 async def fails(config: NodeConfig, error: type[Exception]) -> str:

@@ -13,11 +13,11 @@ import trio
 import quorate
 from quorate.shards.node import maintenance
 from quorate.shards.node import quotas as quotas_module
+from tests.helpers.admin_requests import ask
 from tests.helpers.checked_entries import KINDS, ROLES, CheckedEntry
 from tests.helpers.devprocess import free_port
 from tests.helpers.slot_order import names_in_slot_order
 from tests.helpers.waiting import GUARD_S, guard_each_wait
-from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.cluster]
 

@@ -18,8 +18,8 @@ from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import StoredBytes
 from quorate.shards.replica.system.quotas import Kind
 from tests.fuzz.wrong_fields import KEY, right
+from tests.helpers.etcd_key_space import ALL, KeySpace
 from tests.helpers.local_group import Group, config_of
-from tests.unit.primitives.test_etcd_machine import ALL, KeySpace
 
 
 class Node:

@@ -25,7 +25,7 @@ from quorate.shards.replica.system.records import (
     token_record,
     user_record,
 )
-from tests.unit.shards.replica.system.test_cluster_state import Cluster
+from tests.helpers.cluster_state import Cluster
 
 MAP, LOCK = 16, 18
 ORDERS = Grant(Right.WRITE, "shop", MAP, "orders-", True)

@@ -28,7 +28,7 @@ from quorate.shards.replica.interfaces.requests import NodePart
 from quorate.shards.replica.interfaces.surroundings import NoProcess
 from quorate.shards.replica.messages.forwarding import Forwarding
 from quorate.shards.replica.messages.wire import SectionKind, sections
-from tests.unit.shards.replica.group.test_group_waiters import NODE, SESSION_ID, Led
+from tests.helpers.led_group import NODE, SESSION_ID, Led
 
 pytestmark = pytest.mark.interpreted
 

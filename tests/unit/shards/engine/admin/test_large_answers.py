@@ -1,7 +1,7 @@
 """An administrator gets a large answer at every node, not only at the leader."""
 
 from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS
-from tests.unit.shards.engine.balancing.test_balancer import Administered
+from tests.helpers.administered import Administered
 
 
 def test_every_node_lists_more_users_than_one_message_holds():

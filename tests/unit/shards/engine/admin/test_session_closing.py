@@ -20,8 +20,8 @@ from quorate.primitives.wire.records import (
 from quorate.raftgroup.types import Entry, EntryKind, Index, Term
 from quorate.shards.replica.group.leases import LeaderLeases
 from quorate.shards.replica.group.linearizable_reads import LeaseCheck
+from tests.helpers.led_group import NODE, SESSION_ID, Led
 from tests.helpers.local_group import Group, Session
-from tests.unit.shards.replica.group.test_group_waiters import NODE, SESSION_ID, Led
 
 
 def test_a_closing_lease_is_not_renewed_by_keepalives_or_repeated_requests() -> None:

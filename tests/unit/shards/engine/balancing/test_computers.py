@@ -15,15 +15,7 @@ from quorate.shards.engine.health.readiness import groups_to_replace
 from quorate.shards.replica.system.hosts import host_of_node, process_name
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
-from tests.unit.shards.engine.balancing.test_balancing import (
-    CALM,
-    MANY,
-    apart,
-    become,
-    counts,
-    founded,
-    joined,
-)
+from tests.helpers.planned_clusters import CALM, MANY, apart, become, counts, founded, joined
 
 
 def names(state):

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.primitives.levels import LEVEL_OF_READ_LOAD
 from quorate.shards.engine.balancing.reports import Reporter, decode_report
-from tests.unit.shards.engine.balancing.test_balancing import founded
+from tests.helpers.planned_clusters import founded
 
 
 @pytest.mark.interpreted

@@ -21,7 +21,7 @@ from quorate.shards.replica.system.records import (
     state_query,
 )
 from quorate.shards.replica.system.state import ClusterState, Setting
-from tests.unit.shards.replica.system.test_cluster_state import Cluster
+from tests.helpers.cluster_state import Cluster
 
 ALL = [NodeId(1), NodeId(2), NodeId(3)]
 

@@ -26,9 +26,9 @@ from quorate.shards.engine.health.placement import about_absent
 from quorate.shards.replica.interfaces.room import Room
 from quorate.shards.replica.system.records import level_record
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
+from tests.helpers.administered import Administered
 from tests.helpers.chance import TIMES
-from tests.unit.shards.engine.balancing.test_balancer import Administered
-from tests.unit.shards.engine.balancing.test_balancing import CALM, MANY, become, counts, founded, joined
+from tests.helpers.planned_clusters import CALM, MANY, become, counts, founded, joined
 from tests.unit.shards.engine.balancing.test_computers import broken, nodes_of, settled, with_processes
 
 

@@ -18,34 +18,11 @@ from quorate.shards.engine.health.verdict import reasons
 from quorate.shards.engine.health.wording import Reason
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.observer import Observed
+from tests.helpers.node_answers import NODE, answer
 
 NODES = [
     {"node": node, "name": f"n{node}", "client": f"n{node}:1", "connected": node < 3} for node in range(1, 6)
 ]
-
-
-def answer(*groups: tuple[int, str, int | None]) -> dict[str, Any]:
-    """What a node says that has these replicas: group, role and known leader."""
-    rows = [
-        {
-            "group": group,
-            "role": role,
-            "leader": leader,
-            "term": 1,
-            "commit": 1,
-            "applied": 1,
-            "first": 1,
-            "sessions": 0,
-            "slots": 0,
-            "snapshots": [],
-        }
-        for group, role, leader in groups
-    ]
-    return {
-        "status": {"cluster": "c", "map_version": 1, "ready": True, "nodes": [], "groups": rows},
-        "waiting": [],
-        "journal": {"seconds": [], "events": [], "slow": []},
-    }
 
 
 def overview(answers: Mapping[int, Any], replicas: Mapping[int, Sequence[int]]) -> Overview:
@@ -252,30 +229,6 @@ async def test_the_version_of_a_peer_is_one_short_line_also_behind_a_broken_link
     condition = Condition(Connected(), ask_directly)
     await condition.ask(status, 1)
     assert condition.with_versions(status)["nodes"][1]["release"] == expected
-
-
-NODE: dict[str, Any] = {
-    "name": "n1",
-    "up": True,
-    "state": "active",
-    "problems": [],
-    "alarms": [],
-    "failed_calls": [],
-    "disk": None,
-    "connections": 1,
-    "connections_max": 100,
-    "node": 1,
-    "ready": True,
-    "labels": {},
-    "warnings": [],
-    "unreachable": {},
-    "differing": [],
-    "is_older": False,
-    "reached_by": [],
-    "missed_by": [],
-    "copies": [],
-    "lacking_bytes": 0,
-}
 
 
 def shown(reasons_: Sequence[Reason]) -> list[tuple[str, str]]:

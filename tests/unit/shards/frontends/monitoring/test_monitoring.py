@@ -31,23 +31,13 @@ from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.frontends.monitoring import http_port
 from quorate.shards.frontends.monitoring.http_port import HttpPort
 from quorate.shards.runtime.process.audit_file import AuditFile
+from tests.helpers.admin_requests import ask
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.pki import CLIENT, SERVER, Signed
 from tests.helpers.waiting import GUARD_S
 
 ROW = re.compile(r"^- \*\*`(quorate_\w+)`\*\* \((\w+)([^)]*)\)", re.MULTILINE)
 """The name, type and labels of a metric in the reference."""
-
-
-async def ask(port: int, target: str, *headers: str, host: str = "127.0.0.1") -> tuple[int, str]:
-    """The status and the text of a page."""
-    stream = await trio.open_tcp_stream("127.0.0.1", port)
-    async with stream:
-        lines = [f"GET {target} HTTP/1.1", f"host: {host}", "connection: close", *headers, "", ""]
-        await stream.send_all("\r\n".join(lines).encode())
-        answer = b"".join([part async for part in stream])
-    head, _, body = answer.partition(b"\r\n\r\n")
-    return int(head.split()[1]), body.decode()
 
 
 def hold_up() -> None:

@@ -17,8 +17,8 @@ from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.loops import both_loops
 from tests.helpers.replicas import complaints
+from tests.helpers.running_node import a_config, running
 from tests.helpers.waiting import GUARD_S
-from tests.unit.shards.node.test_node_run import a_config, running
 
 pytestmark = pytest.mark.cluster
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.primitives.wire.records import Move, MoveStep, encode_move, encode_slots
 from quorate.shards.node.offline.reservations import settle
 from tests.helpers.local_group import EPOCH, SLOT
-from tests.unit.primitives.host.test_across import ONE, TWO, K, Stage
+from tests.helpers.two_phase_stage import ONE, TWO, K, Stage
 
 
 def test_a_frozen_slot_stays_frozen_and_its_parked_expiry_spares_the_committed_value():

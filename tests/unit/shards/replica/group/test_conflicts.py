@@ -22,7 +22,7 @@ from quorate.shards.replica.group.conflicts import (
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.outbox import Outbox
 from tests.helpers.local_group import EPOCH, SLOT
-from tests.unit.primitives.host.test_across import ONE, OTHER, TWO, K, Stage
+from tests.helpers.two_phase_stage import ONE, OTHER, TWO, K, Stage
 
 
 class Leader(Stage):

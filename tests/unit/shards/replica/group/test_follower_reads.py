@@ -22,7 +22,7 @@ from quorate.shards.replica.group.follower_reads import (
 from quorate.shards.replica.group.linearizable_reads import FreshnessCheck, LinearizableReads
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.wire import SectionKind, decode_read_ask, decode_read_reply, sections
-from tests.unit.shards.replica.group.test_group_waiters import GROUP, NODE, Led
+from tests.helpers.led_group import GROUP, NODE, Led
 
 LEADER = NodeId(2)
 

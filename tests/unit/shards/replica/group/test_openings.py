@@ -19,7 +19,7 @@ from quorate.shards.engine.jobs.lookups import PartitionLookups
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.group.intake import Intake
 from quorate.shards.replica.interfaces.requests import Origin
-from tests.unit.shards.replica.group.test_group_waiters import Led
+from tests.helpers.led_group import Led
 
 pytestmark = pytest.mark.interpreted
 

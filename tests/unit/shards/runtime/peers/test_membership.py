@@ -33,7 +33,7 @@ from quorate.shards.runtime.peers.membership import (
     objection_to_taking_name,
 )
 from quorate.shards.runtime.peers.peers import Peers
-from tests.unit.shards.replica.system.test_cluster_state import NEW, Cluster
+from tests.helpers.cluster_state import NEW, Cluster
 from tests.unit.shards.replica.system.test_levels import HELLO
 from tests.unit.shards.runtime.peers.test_founding_peers import FakeEngine
 
