@@ -20,7 +20,6 @@ from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.messages.request_faults import contain
 from quorate.shards.replica.messages.wire import encode_traces_section
 from quorate.shards.replica.system.known_cluster import KnownCluster
-from quorate.shards.replica.system.levels import FORMER_LEVELS
 from quorate.shards.replica.telemetry.traces import encode_contexts
 
 _NOT_LEADER: Final = encode_answer(Code.NOT_LEADER, 0)
@@ -119,7 +118,7 @@ class Routing:
         """Sends the distributed-tracing contexts of the request from ``origin`` to ``node``, to which the
         request is about to be forwarded."""
         contexts = self._outbox.counts.traces.pop(origin.connection, origin.request)
-        if contexts and self._forwarding.levels.get(node, FORMER_LEVELS).know(LEVEL_OF_ACCESS):
+        if contexts and self._forwarding.peer_knows(node, LEVEL_OF_ACCESS):
             connection = self._forwarding.external_number(origin.connection)
             announced = encode_traces_section(connection, origin.request, encode_contexts(contexts))
             self._outbox.peer(node, Priority.LOG, announced)

@@ -23,7 +23,6 @@ from quorate.shards.engine.copying.wire import RoomReport, decode_room, encode_r
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.messages.wire import SectionKind, section
-from quorate.shards.replica.system.levels import FORMER_LEVELS
 from quorate.shards.replica.system.state import ClusterState, Setting
 
 IDLE_MS: Final = 30_000
@@ -65,7 +64,7 @@ class Balancer:
         self._connected: Final = context.connected_peers
         self._working: Final = context.working_peers
         self._disk: Final = context.disk
-        self._levels: Final = context.forwarding.levels
+        self._peer_knows: Final = context.forwarding.peer_knows
         self._room: Final = room
         self._rooms: dict[NodeId, RoomReport] = {}
         self._sizes: dict[GroupId, tuple[int, int]] = {}
@@ -110,7 +109,7 @@ class Balancer:
         if obstacle := self._growth.report(now_ms, self._cluster.state):
             self._send(node, Priority.LOG, section(SectionKind.OBSTACLE, obstacle))
         room = self._room()
-        if room is not None and self._levels.get(node, FORMER_LEVELS).know(LEVEL_OF_CLAIMS):
+        if room is not None and self._peer_knows(node, LEVEL_OF_CLAIMS):
             self._send(node, Priority.LOG, encode_room(room))
 
     def report_delays(self, now_ms: int, report: bytes) -> None:

@@ -19,7 +19,6 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.store import StateView, Store
 from quorate.shards.replica.interfaces.surroundings import NEVER_MS
-from quorate.shards.replica.system.levels import FORMER_LEVELS
 from quorate.shards.replica.system.state import SlotMove
 
 BYTES_A_SECOND: Final = 384 << 20
@@ -93,7 +92,7 @@ class OutgoingCopies:
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._working: Final = context.working_peers
-        self._levels: Final = context.forwarding.levels
+        self._peer_knows: Final = context.forwarding.peer_knows
         self._send: Final = context.outbox.peer
         self._unclaimed_bytes: Final = context.settings.unclaimed_bytes
         self._work: Final = context.measuring_work
@@ -220,9 +219,7 @@ class OutgoingCopies:
     def _is_asked(self, node: NodeId) -> bool:
         """A node that is down gets the rows later, by a snapshot with a request of its own. An older release
         knows no requests."""
-        return node == self._node or (
-            node in self._working and self._levels.get(node, FORMER_LEVELS).know(LEVEL_OF_CLAIMS)
-        )
+        return node == self._node or (node in self._working and self._peer_knows(node, LEVEL_OF_CLAIMS))
 
     def answered(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Takes a peer's GRANT section. Raises ProtocolError."""

@@ -127,6 +127,10 @@ class Forwarding:
         self.connected_peers[node] = self.working_peers[node] = boot_id
         self.levels[node] = levels
 
+    def peer_knows(self, node: NodeId, level: int) -> bool:
+        """Whether a peer's release has this feature level, as far as the peer has told."""
+        return self.levels.get(node, FORMER_LEVELS).know(level)
+
     def peer_down(self, node: NodeId) -> list[Origin]:
         """Handles the loss of a peer, and returns the origins of the requests that it had not answered."""
         self.connected_peers.pop(node, None)
@@ -159,8 +163,7 @@ class Forwarding:
         """Tells each peer that has unanswered requests of this client connection to drop the requests that it
         has not logged yet."""
         for node, under_way in self._pending.items():
-            levels = self.levels.get(node, FORMER_LEVELS)
-            if levels.know(LEVEL_OF_WITHDRAWALS) and any(key[0] == connection for key in under_way):
+            if self.peer_knows(node, LEVEL_OF_WITHDRAWALS) and any(key[0] == connection for key in under_way):
                 outbox.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))
 
     def closed(self, connection: int) -> None:

@@ -2,6 +2,6 @@ apiVersion: v2
 name: quorate-controller
 description: Looks after Quorate clusters, their primitives and backups, from resources of Kubernetes.
 type: application
-version: 1.1.0
-appVersion: 1.1.0
+version: 1.2.0
+appVersion: 1.2.0
 kubeVersion: ">=1.25.0-0"
