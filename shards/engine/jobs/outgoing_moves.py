@@ -196,7 +196,7 @@ class OutgoingMove:
         self._sender: Final = sender
         self._listed: Final = move
         self._outgoing_copies: Final = outgoing_copies
-        self._copy: OutgoingCopy | None = None
+        self._outgoing: OutgoingCopy | None = None
         self._export: SlotExport | None = None
         self._attempts = 0
         self._in_flight = 0
@@ -265,8 +265,8 @@ class OutgoingMove:
         when the move is done, or this node no longer leads the source group."""
         self._sender.forget(self.id)
         self._end_export()
-        if self._copy is not None:
-            self._outgoing_copies.end(self._copy)
+        if self._outgoing is not None:
+            self._outgoing_copies.end(self._outgoing)
 
     def _end_export(self) -> None:
         if self._export is not None:
@@ -396,9 +396,9 @@ class OutgoingMove:
 
     def _has_room(self, now_ms: int) -> bool:
         """Whether the target's nodes have room for the rows. If one has run out, abandons the attempt."""
-        if self._copy is None:
-            self._copy = self._outgoing_copies.for_move(now_ms, self._driver, self._listed)
-        copy = self._copy
+        if self._outgoing is None:
+            self._outgoing = self._outgoing_copies.for_move(now_ms, self._driver, self._listed)
+        copy = self._outgoing
         if self._export is None:
             copy.copied = 0
         elif copy.is_refused:
@@ -457,8 +457,8 @@ class OutgoingMove:
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
             self._unacknowledged[number] = record
-            if self._copy is not None:
-                self._copy.copied += len(body)
+            if self._outgoing is not None:
+                self._outgoing.copied += len(body)
             if is_paced:
                 self._sender.spend(now_ms, len(record))
             self._send(number, self.target, record)
