@@ -346,18 +346,40 @@ def test_the_manuals_production_cluster_serves_a_user_saves_a_backup_and_renews_
     assert namespace.follow(run_the_client).endswith("order 2\n")
 
 
+def sidecar_spec(namespace: Namespace) -> Object:
+    """The manual's pod with a proxy. Its program adds 3 to a counter, and does not wait for the proxy."""
+    namespace.secret("quorate-proxy", {"secret": uuid.uuid4().hex})
+    spec = yaml.safe_load(namespace.own(manual("name: quorate-proxy")))
+    [proxy], [program] = spec["initContainers"], spec["containers"]
+    adding = Path(__file__).with_name("adding.py").read_text()
+    program |= {"image": "quorate:test", "command": ["python", "-c", adding]}
+    proxy["securityContext"] = program["securityContext"] = RESTRICTED
+    return {**spec, "restartPolicy": "Never"}
+
+
+def check_the_program_adds(shop: Shop, spec: Object) -> None:
+    shop.namespace.apply("v1", "Pod", "app", spec=spec)
+    shop.namespace.wait("pod/app", "--for=jsonpath={.status.phase}=Succeeded")
+    assert int(shop.quorate("counter", "get", "order numbers")) == 3
+
+
 def test_the_manuals_sidecar_listens_before_its_program_starts(namespace: Namespace) -> None:
     shop = ChartShop(namespace)
     shop.values = {**SMALL, "replicas": 1, "allowPlaintext": True}
     shop.change()
-    namespace.secret("quorate-proxy", {"secret": uuid.uuid4().hex})
-    spec = yaml.safe_load(namespace.own(manual("name: quorate-proxy")))
-    [proxy], [program] = spec["initContainers"], spec["containers"]
-    connect = "import os, socket; socket.create_connection(os.environ['QUORATE_PROXY'].split(':'))"
-    program |= {"image": "quorate:test", "command": ["python", "-c", connect]}
-    proxy["securityContext"] = program["securityContext"] = RESTRICTED
-    namespace.apply("v1", "Pod", "app", spec={**spec, "restartPolicy": "Never"})
-    namespace.wait("pod/app", "--for=jsonpath={.status.phase}=Succeeded")
+    check_the_program_adds(shop, sidecar_spec(namespace))
+
+
+def test_the_manuals_sidecar_logs_in_with_a_certificate_that_its_program_lacks(namespace: Namespace) -> None:
+    allow(2)
+    shop = install_as_the_manual_says(namespace)
+    namespace.follow(manual("quorate user set app"))
+    client = yaml.safe_load(namespace.own(manual("metadata: {name: client}")))["spec"]
+    spec = sidecar_spec(namespace) | {field: client[field] for field in ("securityContext", "volumes")}
+    [proxy], [example] = spec["initContainers"], client["containers"]
+    proxy["volumeMounts"] = example["volumeMounts"]
+    proxy["env"] = [*{one["name"]: one for one in (*proxy["env"], *example["env"])}.values()]
+    check_the_program_adds(shop, spec)
 
 
 @pytest.mark.parametrize("kind", KINDS)
