@@ -9,7 +9,7 @@ import quorate
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S, guard_each_wait, wait_for_count
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 SESSION_SECONDS = 60.0
 """Longer than the cluster is down, even on a busy computer, so that every call completes."""
 IMPATIENT_SECONDS = 0.25

@@ -9,6 +9,8 @@ from tests.helpers.drawn_machines.applied import SLOT, compare_in, loaded
 from tests.helpers.drawn_machines.classes import Module
 from tests.helpers.local_group import Group
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 24 * TIMES))

@@ -16,6 +16,8 @@ from quorate.primitives.types.machine.machine_loading import register
 from quorate.primitives.wire.codec import encode_value
 from tests.helpers.local_group import OnePrimitive
 
+pytestmark = pytest.mark.slow
+
 EXIT = SystemExit
 """A node would refuse a method that names it."""
 FAULTS = {

@@ -30,6 +30,8 @@ from quorate.shards.runtime.process.machine_watchdog import watching_machines
 from tests.helpers.local_group import Group, Session
 from tests.unit.primitives.test_comparing import HERE, NODES, Called, Replicas
 
+pytestmark = pytest.mark.slow
+
 LIBRARY: Final[list[Callable[[], object]]] = [bool]
 """The code that the state machine calls."""
 

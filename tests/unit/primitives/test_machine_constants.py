@@ -16,6 +16,8 @@ from quorate.primitives.types.machine import machine_constants, machine_loading
 from quorate.primitives.types.machine.machine_constants import ELEMENTS_MANY, restoring
 from quorate.shards.runtime.process.machine_watchdog import watching_machines
 
+pytestmark = pytest.mark.slow
+
 RULES = """
 EMPTY = []
 INNER = []

@@ -13,6 +13,8 @@ import quorate
 import quorate.testing
 from quorate.primitives.types.machine.machine_loading import CLASSES
 
+pytestmark = pytest.mark.slow
+
 FIRST = """
 import logging, quorate
 

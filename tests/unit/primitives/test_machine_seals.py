@@ -11,6 +11,8 @@ import pytest
 from quorate.primitives.types.machine.machine_loading import CLASSES, NEW_FEATURES, SEALS, BadMachine, load
 from quorate.shards.replica.system.seals import changed
 
+pytestmark = pytest.mark.slow
+
 MAIN = """
 import dataclasses, enum
 from math import floor

@@ -15,6 +15,8 @@ from quorate.router.client.together import Together
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 
+pytestmark = pytest.mark.slow
+
 WRITES: dict[str, tuple[Any, ...]] = {
     "put": ("k", 2),
     "get_and_put": ("k", 2),

@@ -21,6 +21,8 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from tests.helpers.local_group import Group, OnePrimitive
 from tests.helpers.local_port import LocalPort
 
+pytestmark = pytest.mark.slow
+
 SHAPES = pytest.mark.parametrize("partitions", [None, 5])
 
 

@@ -16,6 +16,8 @@ from quorate.router.client.together import Together
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 
+pytestmark = pytest.mark.slow
+
 
 @dataclass
 class Offer:

@@ -20,6 +20,8 @@ from quorate.router.client.together import Together
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 
+pytestmark = pytest.mark.slow
+
 
 class Shop(Together):
     """The primitives of one key, as one client has them."""

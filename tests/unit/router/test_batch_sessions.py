@@ -27,6 +27,8 @@ from tests.helpers.router_driver import Driver, counter, home, number, spread_ma
 from tests.helpers.router_model import ModelCluster, ModelConnection, RandomFaults
 from tests.unit.router.test_router_watches import connected, events, keys, pinned_map, put, watch
 
+pytestmark = pytest.mark.slow
+
 _NUMBER = struct.Struct(">q")
 KEY = encode_key("k")
 PREVIOUS = 8
@@ -268,7 +270,6 @@ def test_answers_that_are_too_large_together_come_in_turns_without_a_pause() -> 
     assert driver.core.groups[GroupId(1)].backoff.tries == 0
 
 
-@pytest.mark.slow
 def test_calls_beyond_the_answers_that_a_group_keeps_are_answered_once_the_others_are_acknowledged() -> None:
     driver, ref, records = staged(settings=SessionSettings(window=40_000))
     count = ANSWERS_STORED_MAX + 500

@@ -17,6 +17,8 @@ from quorate.router.links.poller import SYSTEM_EPOLL, Readers, SelectorEpoll
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
 
+pytestmark = pytest.mark.slow
+
 OWNER = contextvars.ContextVar("owner")
 
 

@@ -13,6 +13,8 @@ from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.slow
+
 
 @both_loops
 async def test_a_watch_gets_every_change_across_broken_connections() -> None:

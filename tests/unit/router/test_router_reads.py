@@ -24,6 +24,8 @@ from tests.helpers.local_port import LocalPort
 from tests.helpers.router_driver import Driver, counter, home, spread_map
 from tests.helpers.router_model import ModelCluster
 
+pytestmark = pytest.mark.slow
+
 
 def connected(cluster: ModelCluster, *, seed: int = 0) -> Driver:
     """A client that is connected to every node."""

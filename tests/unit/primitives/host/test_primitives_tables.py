@@ -16,6 +16,8 @@ from quorate.primitives.replicated.machine import RowsExceeded
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from tests.helpers.local_group import MemoryRows
 
+pytestmark = pytest.mark.slow
+
 PREFIX = table_prefix(1, PrimitiveId(SlotId(1), Revision(1)), 0, 0xFF)
 KEYS = st.binary(max_size=2)
 STEPS = st.lists(

@@ -15,6 +15,8 @@ from quorate.router.wire.watchframes import FROM_NOW, WatchRequest, encode_watch
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.interfaces.effects import Effects
 
+pytestmark = pytest.mark.slow
+
 MANY = 200
 
 

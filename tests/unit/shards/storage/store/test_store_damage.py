@@ -17,6 +17,8 @@ from quorate.shards.storage.store.rocks import _THREADS, RocksStore
 from quorate.shards.storage.store.verifying import verify
 from quorate.shards.storage.store.wal import WalBatch, check_wal, read_wal, wal_files
 
+pytestmark = pytest.mark.slow
+
 GROUP = GroupId(7)
 SYNCED = 30
 ROUNDS = 40
