@@ -218,7 +218,7 @@ class Machines(Rounds):
         total = orders.ask("total", timeout=GUARD_S)
         assert total == before + 1, f"orders-{machine} has {total} after {before + 1} calls"
         if not before and machine > KEPT:
-            self._client.machine(f"orders-{machine - KEPT}").delete(timeout=GUARD_S)
+            self.scene.admin.machine(f"orders-{machine - KEPT}", namespace="orders").delete(timeout=GUARD_S)
 
     def finish(self) -> None:
         assert self._calls > self.CALLS / 2, "no state machine was upgraded"
