@@ -31,7 +31,7 @@ QUICK = MuxTiming(
     beat_s=0.05,
     silent_beats_max=round(2 * GUARD_S / 0.05),
 )
-"""Connects quickly, and gives nobody up because this computer is busy."""
+"""Connects quickly, and waits long for a silent peer, since the host may be busy."""
 
 
 class Owner(Witness):

@@ -21,7 +21,7 @@ SPINS_MAX = 50
 
 
 class Machine:
-    """Stands in for the clock, the sockets, the syncing thread, trio and the engine.
+    """Simulates the clock, the sockets, the syncing thread, trio and the engine.
 
     The loop may block only if nothing needs it. Each blocking call checks that, so no rule needs a tolerance
     for the time that rounds and passes take.
