@@ -132,7 +132,7 @@ class Blocker:
 
     def __init__(self, poller: SystemPoller) -> None:
         self.now: Final = time.monotonic
-        self.sleep: Final = time.sleep
+        self.sleep: Final = time.sleep  # Blocks on purpose: no input may end the pause between paced rounds.
         self.take: Final = poller.take
         self._wakes: Final = select.poll()
         self._wakes.register(poller.wakeup_read_fd, select.POLLIN)

@@ -48,16 +48,16 @@ class DatabaseProcess:
 
     def _format_warning(self) -> str:
         """Covers the time from ``cluster upgrade`` to the first attempt to convert the journal."""
-        journal_state, cache = self._roles.journal_state, self._roles.follower.cache
-        if journal_state is None or cache is None or journal_state.format == FORMAT:
+        journal, cache = self._roles.journal_state, self._roles.follower.cache
+        if journal is None or cache is None or journal.format == FORMAT:
             return ""
         is_due = cache.identity.level >= LEVEL_OF_PLAIN_JOURNAL
         return f"the journal is not yet converted to format {FORMAT}" if is_due else ""
 
     def _machines_warning(self) -> str:
         """A standby that lacks a machine takes over if no other can. Its node then refuses those calls."""
-        roles, journal_state = self._roles, self._roles.journal_state
-        reports = () if journal_state is None or roles.role != ACTIVE else journal_state.reports
+        roles, journal = self._roles, self._roles.journal_state
+        reports = () if journal is None or roles.role != ACTIVE else journal.reports
         for own in (one for one in reports if one.id == roles.id):
             for other in reports:
                 if other.name != own.name and (lacked := ", ".join(lacked_machines(own, other))):
@@ -82,8 +82,8 @@ class DatabaseProcess:
         return [] if report is None else lacked_machines(report, active_report(self._roles.journal_state))
 
     def _standby_report(self) -> Report | None:
-        roles, journal_state = self._roles, self._roles.journal_state
-        reports = () if journal_state is None or roles.role != STANDBY else journal_state.reports
+        roles, journal = self._roles, self._roles.journal_state
+        reports = () if journal is None or roles.role != STANDBY else journal.reports
         return next((one for one in reports if one.id == roles.id), None)
 
     @property
@@ -107,38 +107,29 @@ class DatabaseProcess:
 
     def describe(self) -> Database:
         roles = self._roles
-        journal_state, cache, role, problem = (
-            roles.journal_state,
-            roles.follower.cache,
-            roles.role,
-            self.problem,
-        )
+        journal, cache, role, problem = roles.journal_state, roles.follower.cache, roles.role, self.problem
         recent_us = sorted(roles.recent_commits_us.copy())
         copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
         bound = None if copy_bytes is None else journal_bound(copy_bytes, roles.growth.recent_bytes)
         reports = (
             []
-            if journal_state is None
+            if journal is None
             else [
                 # This process may have changed its role since its report.
                 one._replace(role=role, silent_ms=0, lag_ms=one.lag_ms + roles.overdue_ms)
                 if one.id == roles.id
                 else one
-                for one in journal_state.reports
+                for one in journal.reports
             ]
         )
         gone_ms = roles.settings.gone_ms
-        processes = (
-            []
-            if journal_state is None
-            else _describe_processes(journal_state._replace(reports=reports), gone_ms)
-        )
+        processes = [] if journal is None else _describe_processes(journal._replace(reports=reports), gone_ms)
         return {
             "server": self._place(),
             "schema": self._schema,
             "name": self.name,
             "role": role,
-            "cluster": None if journal_state is None else journal_state.head.cluster.hex(),
+            "cluster": None if journal is None else journal.head.cluster.hex(),
             "problem": problem or None,
             "needs_recover": ACCEPTS_LOSS in problem,
             "lost_writes": with_schema(roles.lost_writes, self._schema) or None,
@@ -146,12 +137,12 @@ class DatabaseProcess:
             "lossless": roles.settings.is_lossless,
             "takeovers": roles.takeovers,
             "errors": roles.errors,
-            "record": None if journal_state is None else journal_state.head.seq,
+            "record": None if journal is None else journal.head.seq,
             "lag_s": next((one.lag_ms / 1000 for one in reports if one.id == roles.id), None),
-            "journal_bytes": None if journal_state is None else journal_state.size,
+            "journal_bytes": None if journal is None else journal.size,
             "journal_bound_bytes": bound,
             "journal_grows": roles.growth.is_growing,
-            "journal_format": None if journal_state is None else journal_state.format,
+            "journal_format": None if journal is None else journal.format,
             "copy_bytes": copy_bytes,
             "commit_ms": recent_us[len(recent_us) // 2] / 1000 if recent_us else None,
             "commit_p99_ms": recent_us[len(recent_us) * 99 // 100] / 1000 if recent_us else None,
@@ -160,14 +151,14 @@ class DatabaseProcess:
         }
 
 
-def _describe_processes(journal_state: JournalState, gone_ms: int) -> list[DatabaseMember]:
+def _describe_processes(journal: JournalState, gone_ms: int) -> list[DatabaseMember]:
     """The latest report of each process, by name. A restarted process hides its previous report.
 
     This decides whether a standby could take over at once: only then is its ``state`` still ``standby``.
     """
     found: list[DatabaseMember] = []
-    active = active_report(journal_state)
-    for report in sorted(journal_state.reports, key=lambda report: report.silent_ms):
+    active = active_report(journal)
+    for report in sorted(journal.reports, key=lambda report: report.silent_ms):
         state, lacked = report.role, lacked_machines(report, active)
         if report.silent_ms > gone_ms:
             state = "silent"

@@ -233,12 +233,8 @@ class Roles:
 
     async def _report(self) -> JournalState:
         """Reports to the database, and looks at the journal."""
-        settings, seen, last, previous = (
-            self.settings,
-            self.follower.seen,
-            self.follower.last,
-            self.journal_state,
-        )
+        settings, previous = self.settings, self.journal_state
+        seen, last = self.follower.seen, self.follower.last
         report = Report(
             self.id,
             settings.name,
@@ -458,11 +454,8 @@ class Roles:
             elif began_us // 1000 < starts_until_ms and not writer.has_unsent:
                 # The node writes nothing while it starts, and standbys would take that for its death.
                 writer.add_empty()
-            if (
-                not writer.has_unsent
-                and self.journal_state
-                and self.journal_state.head.seq > writer.acknowledged.seq
-            ):
+            state = self.journal_state
+            if not writer.has_unsent and state and state.head.seq > writer.acknowledged.seq:
                 # A standby has taken over. A node whose disk hangs has no append of its own that could fail.
                 writer.add_empty()
             try:
