@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import gc
 import random
 import signal
 import struct
@@ -38,6 +39,14 @@ ERRORS = [
     BlockingIOError(errno.EAGAIN, "handler"),
     ConnectionResetError(errno.ECONNRESET, "handler"),
 ]
+
+
+@pytest.fixture(autouse=True)
+def no_collections():
+    """Python drops an error that is raised in a finalizer, and a collection runs those of earlier tests."""
+    gc.disable()
+    yield
+    gc.enable()
 
 
 @pytest.fixture(params=["installed", pytest.param("plain", marks=pytest.mark.interpreted)])
