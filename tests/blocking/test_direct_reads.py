@@ -24,14 +24,12 @@ from quorate.router.blocking import client_thread, direct, read_connection
 from quorate.router.wire.connection import CAPABILITIES
 from tests.helpers.checker_story import UNKNOWN, Story
 from tests.helpers.client_programs import finish, start
-from tests.helpers.devprocess import quorate as command
+from tests.helpers.direct_reads import MANY, directly, port, run
 from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-
-MANY = 3 * direct.READS_BEFORE
 
 
 @pytest.fixture(autouse=True)
@@ -40,34 +38,11 @@ def patience(monkeypatch):
     monkeypatch.setattr(direct, "PATIENCE_SECONDS", 1.0)
 
 
-def port(client):
-    return client._sessions.thread._direct
-
-
-def directly(client, read):
-    """Repeats a read until the calling thread has made it, and returns that result."""
-
-    def attempt():
-        for _ in range(MANY):
-            before, result = port(client).answered, read()
-            if port(client).answered > before:
-                return [result]
-        return None
-
-    return wait_until(attempt)[0]
-
-
 def warm(client, name):
     value = client.value(name)
     value.set(0)
     assert directly(client, value.get) == 0
     return value
-
-
-def run(cluster, *words):
-    done = command(*map(str, words), url=cluster.url)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
 
 
 @pytest.mark.parametrize("has_inbox", [client_thread.has_inbox, lambda: False], ids=["here", "without epoll"])

@@ -14,7 +14,7 @@ from itertools import count
 import pytest
 
 from quorate.router.blocking import direct
-from tests.blocking.test_direct_reads import directly, port
+from tests.helpers.direct_reads import directly, port
 
 pytestmark = pytest.mark.cluster
 

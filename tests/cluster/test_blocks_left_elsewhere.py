@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import gc
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, MagicMock
-from uuid import uuid4
 
 import anyio
 import pytest
@@ -20,31 +19,11 @@ import trio
 import quorate
 import quorate.blocking
 from quorate import Client, SessionLost
-from quorate.testing import cluster
+from tests.helpers.held_blocks import Delegating, blocks_of, check_free, connected, rows
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
-
-
-@pytest.fixture(scope="module")
-def node_url() -> Iterator[str]:
-    with cluster(1) as running:
-        yield running.url
-
-
-@pytest.fixture
-def url(node_url: str) -> str:
-    """With a namespace of the test's own."""
-    return f"{node_url.rstrip('/')}/n{uuid4().hex}"
-
-
-@asynccontextmanager
-async def connected(url: str) -> AsyncIterator[Client]:
-    """A client whose session outlasts the guard, so that no expiry frees anything."""
-    with anyio.fail_after(GUARD_S):
-        async with quorate.connect(url, session_timeout=10 * GUARD_S) as client:
-            yield client
 
 
 async def in_other_task(call: Callable[[], Awaitable[object]]) -> None:
@@ -53,50 +32,6 @@ async def in_other_task(call: Callable[[], Awaitable[object]]) -> None:
 
     async with anyio.create_task_group() as group:
         group.start_soon(run)
-
-
-async def blocks_of(client: Client) -> list[Any]:
-    """One block of every type."""
-    await client.work_queue("tasks").submit(1)
-    return [
-        client.lock("lock"),
-        client.lock("again", reentrant=True),
-        client.locks("a", "b"),
-        client.read_write_lock("r").read(),
-        client.read_write_lock("w").write(),
-        client.semaphore("one"),
-        client.map("keys").lock("key"),
-        client.election("leader").campaign(),
-        client.map("cached").cached(),
-        await client.group("group").join("member"),
-        await client.work_queue("tasks").take(),
-        await client.kv("kv").grant(),
-        await client.barrier("round", parties=1).enter(),
-        client.map("keys").watch(),
-    ]
-
-
-async def check_free(client: Client) -> None:
-    for lock in (
-        client.lock("lock"),
-        client.lock("again"),
-        client.locks("a", "b"),
-        client.read_write_lock("r").write(),
-        client.read_write_lock("w").write(),
-        client.semaphore("one"),
-        client.map("keys").lock("key"),
-    ):
-        grant = await lock.try_acquire()
-        assert grant is not None, lock
-        await grant.release()
-    assert await client.election("leader").leader() is None
-    assert await client.group("group").member("member") is None
-
-
-async def rows(block: Any) -> AsyncGenerator[Any, None]:
-    async with block as held:
-        yield held
-        await anyio.sleep_forever()
 
 
 @both_loops
@@ -164,23 +99,6 @@ async def test_each_block_of_a_shared_handle_releases_its_own_permit(url: str) -
                 await (in_other_task(close) if at % 2 else close())
                 tokens = {holder.token async for holder in permits.holders()}
                 assert tokens == {own.token, *(permit.token for permit, _ in blocks)}
-
-
-class Delegating:
-    def __init__(self, handle: Any) -> None:
-        self.handle = handle
-
-    async def __aenter__(self) -> Any:
-        return await self.handle.__aenter__()
-
-    async def __aexit__(self, *error: Any) -> Any:
-        return await self.handle.__aexit__(*error)
-
-    def __enter__(self) -> Any:
-        return self.handle.__enter__()
-
-    def __exit__(self, *error: Any) -> None:
-        self.handle.__exit__(*error)
 
 
 class HandingOnEntry(Delegating):

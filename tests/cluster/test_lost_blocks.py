@@ -16,14 +16,14 @@ import pytest
 import quorate
 from quorate import Client, QuorateError, SessionLost
 from quorate.primitives.runtime import cancelling, checks, frames
-from tests.cluster.test_blocks_left_elsewhere import connected, node_url, url  # noqa: F401
+from tests.helpers.held_blocks import connected
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
 
-def on_asyncio(url, story, has_failed_group=False):  # noqa: F811
+def on_asyncio(url, story, has_failed_group=False):
     """Before Python 3.13, a task group that has failed leaves the count of cancellations too high."""
 
     async def main():
@@ -62,7 +62,7 @@ BLOCKS = {
 
 @pytest.mark.parametrize("kind", BLOCKS)
 @pytest.mark.parametrize("is_stacked", [False, True])
-def test_the_cleanup_of_a_lost_block_may_wait(url, kind, is_stacked):  # noqa: F811
+def test_the_cleanup_of_a_lost_block_may_wait(url, kind, is_stacked):
     async def story(client):
         block, done = BLOCKS[kind](client), []
         block = await block if asyncio.iscoroutine(block) else block
@@ -77,7 +77,7 @@ def test_the_cleanup_of_a_lost_block_may_wait(url, kind, is_stacked):  # noqa: F
     on_asyncio(url, story)
 
 
-def test_the_children_of_a_lost_block_clean_up_too(url):  # noqa: F811
+def test_the_children_of_a_lost_block_clean_up_too(url):
     async def story(client):
         done = []
         with pytest.raises(SessionLost):
@@ -91,7 +91,7 @@ def test_the_children_of_a_lost_block_clean_up_too(url):  # noqa: F811
 
 
 @pytest.mark.parametrize("order", [("outer", "inner"), ("inner", "outer")])
-def test_a_second_loss_leaves_the_cleanup_alone_and_ends_the_outer_block(url, order):  # noqa: F811
+def test_a_second_loss_leaves_the_cleanup_alone_and_ends_the_outer_block(url, order):
     async def story(client):
         done = []
         with pytest.raises(SessionLost, match="outer"):
@@ -112,7 +112,7 @@ def test_a_second_loss_leaves_the_cleanup_alone_and_ends_the_outer_block(url, or
     on_asyncio(url, story)
 
 
-def test_a_block_that_ignores_its_cancellation_is_logged_and_cancelled_again(url, caplog, monkeypatch):  # noqa: F811
+def test_a_block_that_ignores_its_cancellation_is_logged_and_cancelled_again(url, caplog, monkeypatch):
     async def story(client):
         with pytest.raises(SessionLost):
             async with client.lock("stubborn"):
@@ -127,7 +127,7 @@ def test_a_block_that_ignores_its_cancellation_is_logged_and_cancelled_again(url
     assert "'stubborn', lost> goes on after its cancellation" in caplog.text
 
 
-def test_a_block_is_cancelled_between_two_shields(url):  # noqa: F811
+def test_a_block_is_cancelled_between_two_shields(url):
     async def story(client):
         with pytest.raises(SessionLost):
             async with client.lock("lock"):
@@ -140,7 +140,7 @@ def test_a_block_is_cancelled_between_two_shields(url):  # noqa: F811
 
 
 @pytest.mark.parametrize("kind", ["lock", "connect"])
-def test_the_collector_spares_a_task_for_as_long_as_it_is_in_a_block(url, kind):  # noqa: F811
+def test_the_collector_spares_a_task_for_as_long_as_it_is_in_a_block(url, kind):
     async def story(client):
         async def hold():
             async with client.lock("lock") if kind == "lock" else quorate.connect(url):
@@ -157,7 +157,7 @@ def test_the_collector_spares_a_task_for_as_long_as_it_is_in_a_block(url, kind):
     on_asyncio(url, story)
 
 
-def test_a_loss_is_logged_if_the_task_that_entered_has_ended(url, caplog):  # noqa: F811
+def test_a_loss_is_logged_if_the_task_that_entered_has_ended(url, caplog):
     async def story(client):
         with pytest.raises(SessionLost):
             async with AsyncExitStack() as stack:
@@ -170,7 +170,7 @@ def test_a_loss_is_logged_if_the_task_that_entered_has_ended(url, caplog):  # no
 
 
 @both_loops
-async def test_a_host_name_is_resolved_while_the_loops_threads_are_busy(url):  # noqa: F811
+async def test_a_host_name_is_resolved_while_the_loops_threads_are_busy(url):
     done = threading.Event()
     async with anyio.create_task_group() as group:
         try:
@@ -204,7 +204,7 @@ def test_bytecode_that_is_not_understood_is_refused_with_the_version(unchecked, 
 
 
 @both_loops
-async def test_a_block_that_could_not_be_cancelled_does_not_begin(url, unchecked, monkeypatch):  # noqa: F811
+async def test_a_block_that_could_not_be_cancelled_does_not_begin(url, unchecked, monkeypatch):
     async with connected(url) as client, AsyncExitStack() as stack:
         checks._check_cancelling.cache_clear()
         monkeypatch.setattr(cancelling._OnTrio, "cancel", lambda self, task: True)
@@ -215,7 +215,7 @@ async def test_a_block_that_could_not_be_cancelled_does_not_begin(url, unchecked
 
 
 @pytest.mark.parametrize("on_stack", [False, True])
-def test_a_block_inside_wait_for_raises_there(url, on_stack):  # noqa: F811
+def test_a_block_inside_wait_for_raises_there(url, on_stack):
     async def story(client):
         async def job():
             with pytest.raises(SessionLost):
@@ -243,7 +243,7 @@ async def in_group(*calls):
     [lambda call: call, asyncio.gather, in_group, lambda call: asyncio.wait_for(call, GUARD_S)],
     ids=["itself", "gather", "group", "wait_for"],
 )
-def test_wait_for_does_not_swallow_the_cancellation(url, run, passes):  # noqa: F811
+def test_wait_for_does_not_swallow_the_cancellation(url, run, passes):
     async def story(client):
         loop, answer, late = asyncio.get_running_loop(), asyncio.Future(), []
 
@@ -269,7 +269,7 @@ def test_wait_for_does_not_swallow_the_cancellation(url, run, passes):  # noqa: 
     on_asyncio(url, story)
 
 
-def test_a_block_in_which_a_group_has_failed_before_raises_session_lost(url):  # noqa: F811
+def test_a_block_in_which_a_group_has_failed_before_raises_session_lost(url):
     async def fail():
         raise LookupError
 
@@ -297,7 +297,7 @@ async def beside_group(call):
 
 @pytest.mark.parametrize("around", [lambda call: call, asyncio.gather, in_group])
 @pytest.mark.parametrize("run", [in_group, beside_group, in_group_of_anyio])
-def test_a_groups_error_does_not_replace_the_cancellation(url, run, around):  # noqa: F811
+def test_a_groups_error_does_not_replace_the_cancellation(url, run, around):
     async def story(client):
         rounds = []
 

@@ -18,8 +18,8 @@ import pytest
 import quorate.blocking
 from quorate import QuorateError, SessionLost
 from quorate.primitives.runtime import cancelling, checks, frames, swallowing
-from tests.cluster.test_blocks_left_elsewhere import Delegating, blocks_of, check_free, connected, rows
 from tests.helpers.devprocess import ROOT, environment
+from tests.helpers.held_blocks import Delegating, blocks_of, check_free, connected, rows
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 

@@ -11,15 +11,13 @@ from pathlib import Path
 import pytest
 
 from tests.helpers.devprocess import ROOT, Dev
-from tests.helpers.page_examples import commands, matches
+from tests.helpers.page_examples import BLOCKS, FILES, commands, matches
 from tests.helpers.page_shell import Shell
 from tests.helpers.ports import free_ports
 
 pytestmark = pytest.mark.cluster
 
 PAGE = (ROOT / "docs" / "use" / "etcd.md").read_text(encoding="utf-8")
-FILES = re.compile(r"<!-- file: ([\w.]+) -->\n```\w+\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-BLOCKS = re.compile(r"<!-- runnable with ([\w -]+) -->\n```console\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NODES = 3
 LIMIT_S = 900
 """For all commands: Go compiles etcd's client, if it has not done so before on this computer."""

@@ -6,10 +6,9 @@ import re
 import pytest
 
 from quorate.bench.verify.postgres.server import PASSWORD
-from tests.docs.test_etcd_page import BLOCKS, FILES
 from tests.helpers.databases import a_server
 from tests.helpers.devprocess import ROOT, free_port
-from tests.helpers.page_examples import commands, matches
+from tests.helpers.page_examples import BLOCKS, FILES, commands, matches
 from tests.helpers.page_shell import Shell
 
 pytestmark = pytest.mark.cluster

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import tomllib
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
@@ -20,6 +19,7 @@ import yaml
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.page_examples import commands, matches
 from tests.helpers.page_shell import Shell
+from tests.helpers.production_hosts import NODES, Hosts
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -31,45 +31,12 @@ PAGE = (
     .replace("https://", "http://")  # On loopback, the admin endpoint serves plain HTTP.
 )
 """On loopback addresses of its own, since the page names its ports."""
-UNIT = (ROOT / "ops" / "deploy" / "systemd" / "quorate.service").read_text(encoding="utf-8")
-NODES = ("n1", "n2", "n3")
 STEP = re.compile(
     r"<!-- (?P<node>n\d) (?P<event>stops|starts) -->"
     r"|<!-- (?:file: (?P<file>[\w.]+)|(?P<root>on [\w ]+)|runnable in production) -->\n"
     r"```\w+\n(?P<block>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
-
-
-class Hosts:
-    """The three hosts, as directories in ``place``. They share the directory of backups."""
-
-    def __init__(self, place: Path, shell: Shell) -> None:
-        self._place = place
-        self._shell = shell
-
-    def _on_host(self, name: str, text: str) -> str:
-        own = re.sub(r"(?=/etc/quorate|/var/l(?:ib|og)/quorate)", f"{self._place}/{name}", text)
-        return own.replace("/var/backups/quorate", f"{self._place}/backups")
-
-    def prepare(self, name: str) -> None:
-        """Gives a host its settings and its certificates, as the page tells the reader to."""
-        lines = (self._place / "quorate.toml").read_text(encoding="utf-8").splitlines(keepends=True)
-        own = [
-            re.sub(r"(?<=[nz.])1\b", name[1], line) if line.endswith("# own\n") else line for line in lines
-        ]
-        for folder in ("etc/quorate", "var/log/quorate"):
-            (self._place / name / folder).mkdir(parents=True)
-        (self._place / name / "etc/quorate.toml").write_text(self._on_host(name, "".join(own)), "utf-8")
-        for file in ("ca.crt", f"{name}.crt", f"{name}.key"):
-            shutil.copy(self._place / "certs" / file, self._place / name / "etc/quorate")
-
-    def start(self, name: str) -> None:
-        [command] = re.findall(r"^ExecStart=/opt/quorate/bin/(.+)$", UNIT, re.MULTILINE)
-        self._shell.run(f"{self._on_host(name, command)} > {name}.log 2>&1 & {name}=$!")
-
-    def stop(self, name: str) -> None:
-        assert self._shell.run(f"kill ${name}; wait ${name}; echo $?") == "0\n"
 
 
 def follow(place: Path, shell: Shell) -> None:

@@ -6,9 +6,8 @@ import re
 
 import pytest
 
-from tests.docs.test_etcd_page import BLOCKS, FILES
 from tests.helpers.devprocess import ROOT, Dev
-from tests.helpers.page_examples import commands, matches
+from tests.helpers.page_examples import BLOCKS, FILES, commands, matches
 from tests.helpers.page_shell import Shell
 
 pytestmark = pytest.mark.cluster

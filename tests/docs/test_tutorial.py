@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.docs.test_etcd_page import BLOCKS, FILES
 from tests.helpers.devprocess import ROOT, Dev
-from tests.helpers.page_examples import commands
+from tests.helpers.page_examples import BLOCKS, FILES, commands
 from tests.helpers.page_shell import Shell
 from tests.helpers.waiting import wait_until
 

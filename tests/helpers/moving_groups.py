@@ -605,3 +605,23 @@ def _shapes(state: dict[bytes, bytes], slot: int) -> list[tuple[bytes, int, int]
         for key, row in state.items()
         if key[:2] == slot.to_bytes(2, "big") and key[2:12] != HOST_ID.to_bytes()
     )
+
+
+def hand_over(appliers: list[Applier], rows: list[MemoryRows], slot: int = 0) -> None:
+    """Moves a slot from the first group to the second."""
+    source, target = appliers
+
+    def log(applier: Applier, step: int, number: int = 0, body: bytes = b"") -> None:
+        (answer,) = applier.apply(encode_entry(1000, [encode_move(Move(step, 1, 1, number, body))])).answers
+        assert answer is not None
+        assert answer[0] == Code.OK
+
+    export = source.moves.export(1, 1, {slot: 1})
+    log(source, MoveStep.FREEZE, 0, encode_slots({slot: 1}))
+    source.flush(rows[0])
+    while not export.is_complete:
+        body = export.stage(1000)
+        if body is not None:
+            log(target, MoveStep.STAGE, export.chunks - 1, body)
+    target.flush(rows[1])
+    log(target, MoveStep.ACTIVATE, export.chunks, export.activation())

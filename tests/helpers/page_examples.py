@@ -11,6 +11,8 @@ from tests.helpers.devprocess import ROOT
 from tests.helpers.progress import as_if_quick
 
 BLOCK = re.compile(r"<!-- runnable -->\n```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+FILES = re.compile(r"<!-- file: ([\w.]+) -->\n```\w+\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+BLOCKS = re.compile(r"<!-- runnable with ([\w -]+) -->\n```console\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 MARK = "@@ the command ended @@"
 
 

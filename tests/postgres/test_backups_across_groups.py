@@ -4,7 +4,7 @@ import pytest
 import trio
 
 import quorate
-from tests.unit.ops.test_backup_cuts import Bank
+from tests.helpers.backed_up_bank import Bank
 
 pytestmark = pytest.mark.cluster
 

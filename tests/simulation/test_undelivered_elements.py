@@ -19,7 +19,7 @@ from quorate.shards.replica.interfaces.requests import NO_REPLY
 from quorate.shards.replica.system.levels import Levels
 from quorate.shards.replica.system.records import begin_move_record, create_group_record
 from tests.helpers.chance import TIMES
-from tests.simulation.test_former_leaders import PATIENCE_MS, TIMEOUT_MS, Stage
+from tests.helpers.cut_off_leader import PATIENCE_MS, TIMEOUT_MS, Stage
 
 QUEUE = "jobs"
 SETTLED_MS = 300

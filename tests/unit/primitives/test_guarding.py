@@ -27,8 +27,8 @@ from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Answer, Type, encode_entry
 from quorate.shards.runtime.process import machine_watchdog
 from quorate.shards.runtime.process.machine_watchdog import watching_machines
+from tests.helpers.compared_replicas import HERE, NODES, Called, Replicas
 from tests.helpers.local_group import Group, Session
-from tests.unit.primitives.test_comparing import HERE, NODES, Called, Replicas
 
 pytestmark = pytest.mark.slow
 

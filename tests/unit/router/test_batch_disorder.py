@@ -18,8 +18,8 @@ from quorate.router.session.calls import Call
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.router_driver import Driver
 from tests.helpers.router_model import ModelCluster, RandomFaults
+from tests.helpers.router_watches import pinned_map
 from tests.unit.router.test_batch_sessions import REFUSALS, Records
-from tests.unit.router.test_router_watches import pinned_map
 
 SEEDS = 12
 NUMBER, TEXT = encode_key("number"), encode_key("text")

@@ -25,7 +25,7 @@ from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES
 from tests.helpers.router_driver import Driver, counter, home, number, spread_map
 from tests.helpers.router_model import ModelCluster, ModelConnection, RandomFaults
-from tests.unit.router.test_router_watches import connected, events, keys, pinned_map, put, watch
+from tests.helpers.router_watches import connected, events, keys, pinned_map, put, watch
 
 pytestmark = pytest.mark.slow
 

@@ -22,50 +22,18 @@ from quorate.primitives.errors import (
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import PROGRESS, StreamEvent
 from quorate.primitives.host.history import EVENT_ID
-from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.map.machine import Op
-from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.ids import GroupId, Revision
 from quorate.primitives.wire.position import WHOLE, Position
 from quorate.router.session.streams import SessionWatch
 from quorate.router.shardmap import ShardMap
 from tests.helpers.chance import TIMES
-from tests.helpers.router_driver import Driver, counter, spread_map
+from tests.helpers.router_driver import Driver, spread_map
 from tests.helpers.router_model import ModelCluster
+from tests.helpers.router_watches import connected, events, keys, pinned_map, put, watch
 
 SMALL = 64 * 1024
-
-
-def pinned_map(name: str) -> Reference:
-    return Reference("", name, 16, 0, None)
-
-
-def connected(cluster: ModelCluster, **options: Any) -> Driver:
-    """A client that is connected to every node."""
-    driver = Driver(cluster, addresses=("node1:1", "node2:1", "node3:1"), **options)
-    for at in range(12):
-        driver.wait(driver.command(counter(f"warm{at}"), CounterOp.ADD, [1]))
-    return driver
-
-
-def put(driver: Driver, ref: Reference, key: str, value: Any = 1) -> Any:
-    data = encode_key(key)
-    return driver.command(ref, Op.PUT, [data], encode_value(value), key=data)
-
-
-def watch(driver: Driver, ref: Reference, **options: Any) -> SessionWatch:
-    """Starts a watch and waits until it is live."""
-    made = driver.core.watches.begin(driver.now_ms, ref, **options)
-    driver.run(lambda: made.is_live or made.error is not None)
-    return made
-
-
-def events(driver: Driver, made: SessionWatch) -> list[StreamEvent]:
-    """The events in its buffer."""
-    found = []
-    while (event := driver.core.watches.pop(made)) is not None:
-        found.append(event)
-    return found
 
 
 def received(driver: Driver, made: SessionWatch, count: int) -> list[StreamEvent]:
@@ -79,10 +47,6 @@ def received(driver: Driver, made: SessionWatch, count: int) -> list[StreamEvent
     driver.run(enough)
     assert len(found) == count
     return found
-
-
-def keys(found: list[StreamEvent]) -> list[str]:
-    return [event.key[1:].decode() for event in found]
 
 
 def group_of(driver: Driver, ref: Reference) -> GroupId:

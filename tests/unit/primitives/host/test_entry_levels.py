@@ -21,7 +21,7 @@ from quorate.primitives.wire.records import (
 from quorate.shards.replica.system.records import level_record
 from tests.helpers.cluster_state import Cluster
 from tests.helpers.local_group import MemoryRows
-from tests.unit.primitives.host.test_moves_applied import hand_over
+from tests.helpers.moving_groups import hand_over
 
 MARKER = encode_marker(Marker(bytes(8)))
 META = host_prefix(GROUP_SLOT, HostTable.META)

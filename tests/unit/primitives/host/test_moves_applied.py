@@ -38,7 +38,7 @@ from quorate.primitives.wire.records import (
     encode_slots,
 )
 from tests.helpers.local_group import MemoryRows
-from tests.helpers.moving_groups import Moving, World
+from tests.helpers.moving_groups import Moving, World, hand_over
 
 LOCK, MAP = 18, 16
 KEY, VALUE = encode_key("k"), encode_value(1)
@@ -340,26 +340,6 @@ def test_a_number_means_one_numbering_in_a_slot(follows: bool) -> None:
         while appliers[1].next_deadline_ms == 0:
             apply(1, encode_fire(Fire(10)))
     assert noop(1, 2, 1) == Code.SESSION_LOST, "a late copy would count twice"
-
-
-def hand_over(appliers: list[Applier], rows: list[MemoryRows], slot: int = 0) -> None:
-    """Moves a slot from the first group to the second."""
-    source, target = appliers
-
-    def log(applier: Applier, step: int, number: int = 0, body: bytes = b"") -> None:
-        (answer,) = applier.apply(encode_entry(1000, [encode_move(Move(step, 1, 1, number, body))])).answers
-        assert answer is not None
-        assert answer[0] == Code.OK
-
-    export = source.moves.export(1, 1, {slot: 1})
-    log(source, MoveStep.FREEZE, 0, encode_slots({slot: 1}))
-    source.flush(rows[0])
-    while not export.is_complete:
-        body = export.stage(1000)
-        if body is not None:
-            log(target, MoveStep.STAGE, export.chunks - 1, body)
-    target.flush(rows[1])
-    log(target, MoveStep.ACTIVATE, export.chunks, export.activation())
 
 
 def test_slots_are_activated_only_on_written_state() -> None:

@@ -31,10 +31,10 @@ from quorate.shards.replica.group.proposals import ENTRY_BYTES_MAX, ENTRY_COMMAN
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.outbox import Outbox
+from tests.helpers.forwarded_calls import EPOCH, SLOT, Caller
 from tests.helpers.local_group import answers_of
 from tests.helpers.stepped_engines import GROUP as FORWARDED
 from tests.helpers.stepped_engines import Engines
-from tests.unit.shards.replica.messages.test_forwarding import EPOCH, SLOT, Caller
 
 NODE = NodeId(1)
 

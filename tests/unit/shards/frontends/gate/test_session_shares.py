@@ -12,8 +12,8 @@ from quorate.shards.frontends.api import port
 from quorate.shards.frontends.etcd import gateway
 from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import Refused
+from tests.helpers.etcd_node import running
 from tests.languages.api import Api, Failed
-from tests.unit.shards.frontends.etcd.test_etcd_operators import running
 
 pytestmark = pytest.mark.cluster
 
