@@ -143,8 +143,10 @@ class Client:
     def count(self) -> int:
         """The last acknowledged count. Fails if the program has found a broken promise."""
         log = self.namespace.log(self.name)
-        assert all(line.isdecimal() for line in log.splitlines()), log[-4000:] + self.namespace.report()
-        return int(log.split()[-1]) if log else 0
+        # A slow restart, as of one of two pods, makes the client warn. That breaks no promise.
+        counts = [line for line in log.splitlines() if not line.startswith("quorate: calls wait because")]
+        assert all(map(str.isdecimal, counts)), log[-4000:] + self.namespace.report()
+        return int(counts[-1]) if counts else 0
 
     def counts_on(self) -> int:
         """Waits for a count that the program has requested after this call began, and returns it."""
