@@ -412,3 +412,32 @@ print(worker.exitcode, lock.holder())
 """,
     )
     assert done.stdout == "0 None\n", done.stderr
+
+
+@pytest.mark.parametrize("ending", ["events.close()", "client.close()", "unused.counter('c').get()"])
+def test_a_finalizer_waits_for_no_thread_that_the_exit_has_frozen(node, ending):
+    program = f"""
+from quorate.router.blocking import processes
+processes.EXIT_SECONDS = 0
+
+def follow(client, unused, write=os.write, closed=quorate.ClientClosed):
+    events = client.map("frozen at exit").watch()
+    try:
+        yield
+    finally:
+        try:
+            {ending}
+        except closed:
+            pass
+        write(1, b"finalized")
+
+unfinished, is_held = follow(client, quorate.blocking.connect()), threading.Event()
+next(unfinished)
+thread = client._sessions.thread
+hold = dict(lock=thread._token._lock, is_held=is_held, time=time)
+exec("def hold(): lock.acquire(), is_held.set(), time.sleep(1000)", hold)  # It refers to no global of ours.
+thread._stopping = None
+thread.post(hold["hold"])
+is_held.wait()
+"""
+    assert finish(start(node, program)) == "finalized"

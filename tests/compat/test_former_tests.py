@@ -22,7 +22,7 @@ from tests.helpers.devprocess import CODE, environment
 from tests.helpers.waiting import GUARD_S
 from tests.time_limit import allow
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
+pytestmark = pytest.mark.cluster
 
 EXCEPTIONS: Final[dict[str, str]] = {}
 """The ids of the release's tests that must fail now, each with the wrong result that was corrected."""
@@ -89,6 +89,7 @@ def judge(tree: Path, file: str, code: Path, exceptions: dict[str, str]) -> None
     assert ended == (pytest.ExitCode.TESTS_FAILED if failed else pytest.ExitCode.OK)
 
 
+@pytest.mark.long("releases")
 @pytest.mark.parametrize("file", FILES)
 def test_the_last_releases_tests_pass_on_todays_package(tree: Path, file: str) -> None:
     allow(3)  # Each test in the file has its own timeout.
@@ -104,6 +105,7 @@ def test_the_releases_tests_import_their_own_helpers_and_todays_package(tree: Pa
     assert python(tree, CODE, "-c", program) == 0
 
 
+@pytest.mark.long("releases")
 def test_a_changed_behaviour_fails_unless_it_is_an_exception(tree: Path, tmp_path: Path) -> None:
     """Reverses the priorities of a work queue, which the API snapshot does not notice."""
     shutil.copytree(CODE / "quorate", tmp_path / "quorate")
