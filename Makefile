@@ -5,7 +5,7 @@
 #   make test                         the quick tests, on the sources; takes under 3 minutes on two CPUs
 #   make test ARGS="tests/unit -x"    the tests that these arguments to pytest name, long ones too, on the sources
 #   make test-all                     every kind of test once, on the compiled wheel if there is a C compiler;
-#                                     takes 7 to 15 minutes, after installing and compiling. Takes ARGS, too
+#                                     takes 10 to 25 minutes, after installing and compiling. Takes ARGS, too
 #   make test-long                    the other tests, and more seeds; takes two to three hours
 #   make test-long PART=releases      only these parts, with commas; docs/develop/testing.md lists them. Takes ARGS, too
 #   make test RECORD=1                also record how long each file takes; the same for test-all and test-long
@@ -99,7 +99,7 @@ dev: install
 	@$(BIN)/quorate dev $(or $(ARGS),--groups 16)
 
 tell-time:
-	@echo 'make: on two CPUs, installing and compiling take 4 to 7 minutes, and the tests 7 to 15'
+	@echo 'make: on two CPUs, installing and compiling take 4 to 7 minutes, and the tests 10 to 25'
 
 # `install-test` prepares `test` and `test-all`, and may run with --jobs.
 ifdef ARGS
