@@ -5,16 +5,15 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 import quorate.blocking
-from quorate.ops.backups import old_locks
 from quorate.ops.cli.exits import Failure
 from quorate.ops.commands.cluster.recover import recover
 from quorate.ops.commands.cluster.snapshot import restore
 from tests.helpers.devprocess import free_port
+from tests.helpers.lock_wait import on_sleep
 from tests.helpers.restored_nodes import run, serve
 
 pytestmark = pytest.mark.cluster
@@ -25,11 +24,6 @@ HOLDS: dict[str, tuple[float, Callable[[quorate.blocking.Client], object], float
     "a lease of a key space": (5, lambda client: client.kv("k").grant(ttl=45), 45),
 }
 """A client's session timeout, what it does, and how long that must hold the commands up."""
-
-
-def on_sleep(monkeypatch: pytest.MonkeyPatch, sleep: Callable[[float], object]) -> None:
-    """Stops the clock of the wait, and calls ``sleep`` in its place."""
-    monkeypatch.setattr(old_locks, "time", SimpleNamespace(monotonic=lambda: 0.0, sleep=sleep))
 
 
 @pytest.mark.long("faults", but_first=True)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import random
-from collections import Counter
 
 import pytest
 import trio
@@ -17,6 +16,7 @@ import quorate
 from quorate.bench.verify.streams.trio_runtime import TrioRuntime
 from quorate.bench.verify.workloads.reads import ReadWorkload
 from quorate.testing import Cluster, Node
+from tests.helpers.leaders import busiest
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
@@ -25,18 +25,6 @@ CLIENTS = 6
 CALLERS = 8
 """Of each client."""
 KILLS = 4 if READS < 20_000 else 20
-
-
-async def busiest(cluster: Cluster, client: quorate.Client) -> Node:
-    """The node that leads most groups, as some node sees it."""
-    while True:
-        with trio.move_on_after(2):
-            status = await client.status()
-            leaders = Counter(one["leader"] for one in status["groups"] if one["leader"] is not None)
-            if leaders:
-                (leader, _), *_ = leaders.most_common(1)
-                return cluster.nodes[int(leader) - 1]
-        await trio.sleep(0.05)
 
 
 async def read_while_leaders_die(cluster: Cluster, namespace: str) -> tuple[ReadWorkload, list[Node]]:

@@ -12,7 +12,7 @@ from quorate.bench.harness.nodes.cluster import NAMES as NODES
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from tests.compat.every_operation import TYPES, EveryOperation
 from tests.compat.former import RELEASES
-from tests.compat.test_upgrade import change, upgrade
+from tests.compat.upgrading import change, upgrade
 from tests.helpers.devprocess import CODE
 from tests.helpers.nodeprocess import Cluster, a_cluster
 

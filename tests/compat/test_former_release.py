@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -24,26 +22,13 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from tests.compat.everything import REPLACED, SHARED
 from tests.compat.former import ON_DATABASE, take_former_release
 from tests.compat.small_client import COUNTER_TYPE, MAP_TYPE, SmallClient
-from tests.helpers.devprocess import CODE, ROOT, environment, free_port, quorate
+from tests.compat.upgrading import use_every_handle
+from tests.helpers.devprocess import CODE, free_port, quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.nodeprocess import Cluster, a_cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
-PROGRAM = ROOT / "tests" / "compat" / "everything.py"
-
-
-def use_every_handle(what: str, url: str, code: Path) -> None:
-    """Runs ``everything.py`` with the packages in ``code``."""
-    done = subprocess.run(
-        [sys.executable, "-P", str(PROGRAM), what, url],
-        env=environment(PYTHONPATH=str(code)),
-        capture_output=True,
-        text=True,
-        timeout=GUARD_S,
-        check=False,
-    )
-    assert (done.returncode, done.stderr) == (0, "")
 
 
 def use_the_command_line(url: str, code: Path) -> None:

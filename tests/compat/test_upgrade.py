@@ -18,9 +18,9 @@ from quorate.bench.verify.holding.holders import Holders
 from quorate.primitives.errors import QuorateError, UpgradeNeeded
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from tests.compat.former import BELOW_LEVEL, RELEASES
-from tests.compat.test_former_release import use_every_handle
+from tests.compat.upgrading import change, upgrade, use_every_handle
 from tests.helpers.chance import SEED
-from tests.helpers.devprocess import CODE, quorate
+from tests.helpers.devprocess import CODE
 from tests.helpers.nodeprocess import Cluster, a_cluster, refused
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -65,18 +65,6 @@ class Counting:
             self._ends.set()
             thread.join()
         assert self.error is None
-
-
-def change(cluster: Cluster, name: str, code: Path) -> None:
-    """Stops a node, and starts it with another release."""
-    assert cluster.nodes.pop(name).end() == 0
-    cluster.start(name, code=code)
-    cluster.wait_until_ready(name)
-
-
-def upgrade(cluster: Cluster) -> tuple[int, str]:
-    done = quorate("cluster", "upgrade", "-w", "simple", url=cluster.url("n1"))
-    return done.returncode, done.stdout + done.stderr
 
 
 def change_under_load(cluster: Cluster, counting: Counting, *changes: tuple[str, Path]) -> None:

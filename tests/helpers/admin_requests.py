@@ -1,10 +1,12 @@
-"""Sends a request to the admin endpoint."""
+"""Asks a node as an administrator does."""
 
 from __future__ import annotations
 
 import trio
 import trio.lowlevel
 import trio.testing
+
+import quorate
 
 
 async def ask(port: int, target: str, *headers: str, host: str = "127.0.0.1") -> tuple[int, str]:
@@ -16,3 +18,11 @@ async def ask(port: int, target: str, *headers: str, host: str = "127.0.0.1") ->
         answer = b"".join([part async for part in stream])
     head, _, body = answer.partition(b"\r\n\r\n")
     return int(head.split()[1]), body.decode()
+
+
+async def reached(client: quorate.Client) -> None:
+    """Waits until a quota of the first namespace is reached."""
+    while True:
+        if (await client.admin("quotas"))["quotas"][0]["reached"]:
+            return
+        await trio.sleep(0.05)

@@ -23,6 +23,8 @@ from tests.helpers.ports import free_port
 from tests.helpers.progress import without_progress
 from tests.helpers.waiting import GUARD_S
 
+ISOLATED = ("unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
+"""Runs the words after it in a network namespace of their own."""
 ROOT = Path(__file__).resolve().parents[2]
 CODE = Path(quorate_package.__file__).resolve().parents[1]
 """Where the tested package is: in this checkout, or where its compiled wheel is installed."""
@@ -190,3 +192,11 @@ def kill_and_wait(pids: Iterable[int]) -> None:
             with selectors.PollSelector() as ended:
                 ended.register(handle, selectors.EVENT_READ)
                 assert ended.select(GUARD_S)
+
+
+def gone(pid: int) -> bool:
+    """Whether the process has ended; a zombie counts as ended."""
+    try:
+        return "Z" in Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+    except FileNotFoundError:
+        return True

@@ -7,10 +7,12 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 import anyio
+import pytest
+import trio
 
 import quorate
 from tests.helpers.devprocess import free_port
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, guard_each_wait
 
 NAMES = ("n1", "n2", "n3")
 
@@ -41,3 +43,18 @@ def complaints(stderr: str) -> list[str]:
     """What a program with a node inside wrote to standard error, except for slow calls. A node warns of those
     whenever the CPU is busy, so a test that minded them would assert seconds."""
     return [line for line in stderr.splitlines() if not line.startswith("quorate: slow call ")]
+
+
+@asynccontextmanager
+async def running(config: quorate.ReplicaConfig) -> AsyncIterator[quorate.Client]:
+    async with members({config.name: config}) as replicas, replicas[config.name].client() as client:
+        with guard_each_wait():
+            yield client
+
+
+async def refusal(config: quorate.ReplicaConfig) -> str:
+    """Why the node cannot start."""
+    with pytest.raises(quorate.StartError) as refused, trio.fail_after(GUARD_S):
+        async with quorate.Replica(config):
+            await trio.sleep_forever()
+    return str(refused.value)

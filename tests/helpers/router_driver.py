@@ -11,6 +11,7 @@ from typing import Any
 
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.types.counter.machine import QueryOp
+from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call
@@ -264,3 +265,15 @@ def home(driver: Driver, ref: Reference) -> GroupId:
     """The group of a resolved primitive without partitions."""
     assert ref.primitive is not None
     return driver.cluster.map.group(ref.primitive.slot)
+
+
+def idle_holder(driver: Driver) -> tuple[LeaseClock, int]:
+    """Returns a lease under which only a lock is held, and the node that receives its keepalives."""
+    ref = lock("l")
+    driver.wait(driver.command(ref, LockOp.ACQUIRE, [], deferred=True))
+    lease = driver.core.lease(home(driver, ref))
+    assert lease is not None
+    lease.hold()
+    link = driver.core.groups[home(driver, ref)].link
+    assert link is not None and link.node_id is not None
+    return lease, link.node_id

@@ -25,10 +25,10 @@ from quorate import ClientClosed
 from quorate.django import Cache
 from quorate.ops.integrations.clients import shared_client
 from quorate.testing import cluster
+from tests.helpers.database_beat import APP, SCHEDULE, SETTINGS
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.integrations.systems import System
-from tests.integrations.test_database_beat import APP, SCHEDULE, SETTINGS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 

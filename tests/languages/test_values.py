@@ -1,6 +1,5 @@
 """Python's column of router/languages/values.json. Go and Java test theirs in their own programs."""
 
-import json
 import math
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone
@@ -13,10 +12,7 @@ import pydantic
 import pytest
 
 from quorate.primitives.handles.values import codec_of
-from tests.helpers.devprocess import ROOT
-
-ROWS = {row["name"]: row for row in json.loads((ROOT / "router/languages/values.json").read_text())}
-STORED = [name for name, row in ROWS.items() if "stored" in row]
+from tests.helpers.language_values import ROWS, STORED
 
 
 class Color(Enum):

@@ -13,9 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.helpers import devprocess
-from tests.helpers.devprocess import CODE, COMMAND, ROOT, Dev, environment
+from tests.helpers.devprocess import CODE, COMMAND, ROOT, Dev, environment, gone
 from tests.helpers.waiting import GUARD_S
-from tests.unit.ops.test_ops_child import gone
 
 pytestmark = [pytest.mark.cluster, pytest.mark.interpreted]  # mypyc drops the branches for other systems.
 MACOS = environment(PYTHONPATH=os.pathsep.join((str(Path(__file__).with_name("like_macos")), str(CODE))))

@@ -1,7 +1,9 @@
 """A journal in PostgreSQL as one writer uses it, and other sessions beside it."""
 
 import contextlib
+import lzma
 import os
+from pathlib import Path
 
 import psycopg
 
@@ -11,6 +13,8 @@ from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.helpers.databases import new_schema
 from tests.helpers.waiting import GUARD_S
 
+WAITING = "SELECT FROM pg_locks WHERE NOT granted"
+FIXTURES = Path(__file__).parents[1] / "fixtures"
 CLUSTER = b"c" * 16
 FOUNDER = b"f" * 16
 
@@ -98,3 +102,7 @@ class Journals(contextlib.ExitStack):
         session = self.session()
         session.execute(f"ALTER ROLE app SET {setting}")
         self.callback(session.execute, "ALTER ROLE app RESET ALL")
+
+
+def dump_of(number):
+    return lzma.decompress((FIXTURES / f"journal_format_{number}.sql.xz").read_bytes()).decode()

@@ -1,26 +1,17 @@
 """Users, new groups, backups and the ports for etcd and gRPC work on a database, across a takeover."""
 
-import base64
-import json
 import signal
-import urllib.request
 
 import pytest
 
 import quorate.blocking
 from quorate.ops.cli import app
 from tests.helpers.devprocess import free_port
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.etcd_requests import KEY, etcd
+from tests.helpers.waiting import wait_until
 from tests.languages.api import Api
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
-KEY = base64.b64encode(b"key").decode()
-
-
-def etcd(port, path, body):
-    request = urllib.request.Request(f"http://127.0.0.1:{port}/v3/{path}", json.dumps(body).encode())
-    with urllib.request.urlopen(request, timeout=GUARD_S) as answer:
-        return json.load(answer)
 
 
 def test_clients_of_etcd_and_grpc_find_their_data_at_the_process_that_takes_over(cluster, tmp_path):

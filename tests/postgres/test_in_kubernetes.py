@@ -12,7 +12,7 @@ from quorate.ops.kubernetes.api import Api
 from quorate.ops.kubernetes.controller import Controller
 from quorate.ops.kubernetes.on_database import fault, roles
 from quorate.router.tls.certificates import Tls
-from tests.cluster.test_kubernetes_controller import condition, create, fake, resource
+from tests.helpers.controller_resources import condition, create, fake, resource
 from tests.helpers.fake_kubernetes import refusing
 from tests.helpers.fake_pods import NAMESPACE, path
 from tests.helpers.waiting import wait_until

@@ -1,10 +1,8 @@
 """The schema is a store format: a dump of each format can be restored, recovered and read."""
 
-import lzma
 import re
 from contextlib import closing
 from importlib import resources
-from pathlib import Path
 
 import pytest
 import trio
@@ -18,12 +16,7 @@ from tests.fixtures.make_journal import LARGE, OPTIONS
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S
-
-FIXTURES = Path(__file__).parents[1] / "fixtures"
-
-
-def dump_of(number):
-    return lzma.decompress((FIXTURES / f"journal_format_{number}.sql.xz").read_bytes()).decode()
+from tests.postgres.journals import dump_of
 
 
 def look_at(server, schema):

@@ -21,9 +21,7 @@ from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.nodeprocess import refused
 from tests.helpers.waiting import GUARD_S, wait_until
-from tests.postgres.journals import Journals
-from tests.postgres.test_journal_formats import dump_of
-from tests.postgres.test_journal_schema import WAITING
+from tests.postgres.journals import WAITING, Journals, dump_of
 
 
 @pytest.fixture

@@ -11,9 +11,8 @@ from quorate.bench.verify.postgres.server import url_of
 from quorate.shards.storage.database.journal import Incompatible, JournalError, Report, finish
 from tests.helpers.chance import SEED
 from tests.helpers.waiting import wait_until
-from tests.postgres.journals import CLUSTER, Journals
+from tests.postgres.journals import CLUSTER, WAITING, Journals
 
-WAITING = "SELECT FROM pg_locks WHERE NOT granted"
 ISOLATIONS = "serializable", "repeatable read", "read committed"
 
 

@@ -1,8 +1,6 @@
 """Data moves between Raft and a database, and a database that has lost writes hands out no old tokens."""
 
-import shutil
 import signal
-import subprocess
 
 import pytest
 
@@ -12,24 +10,14 @@ from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.backups import databases
 from quorate.ops.cli.exits import Failure
-from tests.cluster.test_old_locks import on_sleep
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import quorate as command
+from tests.helpers.lock_wait import on_sleep
+from tests.helpers.restored_databases import DiskSnapshot, done, next_token
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 RECOVER = "run `quorate recover --database URL --database-schema "
-
-
-def done(*arguments, **options):
-    result = command(*arguments, **options)
-    assert result.returncode == 0, result.stderr
-    return result
-
-
-def next_token(client):
-    with client.lock("nightly") as grant:
-        return grant.token
 
 
 @pytest.mark.long("scenarios")
@@ -209,22 +197,6 @@ def test_recover_applies_the_last_calls_of_a_users_machine(cluster):
         cluster.start(0, *machine)
     with quorate.blocking.connect(cluster.url) as client:
         assert client.machine("tally", kind=Tally).call("add", 4) == 7
-
-
-class DiskSnapshot:
-    """The files of a server as a crash leaves them. The database cannot tell that they have returned."""
-
-    def __init__(self, server):
-        self._server, self._copy = server, server.folder / "snapshot"
-        server.stop(signal.SIGQUIT)
-        subprocess.run(["cp", "-a", server.data, self._copy], check=True)
-        server.start()
-
-    def restore(self):
-        self._server.stop(signal.SIGQUIT)
-        shutil.rmtree(self._server.data)
-        self._copy.rename(self._server.data)
-        self._server.start()
 
 
 @pytest.mark.long("faults")

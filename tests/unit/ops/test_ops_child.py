@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import environment, gone
 from tests.helpers.waiting import GUARD_S
 
 HOLDER = """
@@ -53,14 +53,6 @@ def run(*command: str, before: tuple[str, ...] = ()) -> tuple[int, str, str]:
     process = start(*command, before=before)
     out, errors = process.communicate(timeout=GUARD_S)
     return process.returncode, out, errors
-
-
-def gone(pid: int) -> bool:
-    """Whether the process has ended; a zombie counts as ended."""
-    try:
-        return "Z" in Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except FileNotFoundError:
-        return True
 
 
 def test_the_command_has_the_token_and_its_exit_code_counts() -> None:

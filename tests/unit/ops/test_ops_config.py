@@ -18,9 +18,8 @@ from quorate.ops.nodes.options import Options, merge
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.runtime.process.config import address_text
 from quorate.shards.storage.store.directory import StoreDirectory
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import ISOLATED, environment
 from tests.helpers.waiting import GUARD_S
-from tests.unit.router.test_router_network import ISOLATED
 
 BASE = Options(name="n1", data="d", listen="127.0.0.1:7400", peer="127.0.0.1:7500")
 THREE = "n1=127.0.0.1:7500,n2=127.0.0.1:7501,n3=127.0.0.1:7502"

@@ -13,7 +13,7 @@ from quorate.primitives.types.machine.machine_loading import CLASSES
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command
 from quorate.shards.replica.group.admission import PartitionTable, check_new_version
-from tests.unit.primitives.test_own_machine import module as module
+from tests.helpers.machine_modules import module as module
 
 HEAD = """import collections, dataclasses, enum
 State = enum.Enum("State", {"PAID": "paid"})

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import struct
 from collections import Counter
-from collections.abc import Callable
 from itertools import cycle
 from typing import Any
 
@@ -19,12 +18,13 @@ from quorate.primitives.types.queue.handle import Op as QueueOp
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
-from quorate.primitives.wire.records import COMMAND_HEADER, U32, Expire, Kind, encode_answer, encode_expire
+from quorate.primitives.wire.records import Expire, encode_answer, encode_expire
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES
+from tests.helpers.router_batches import REFUSALS, Records
 from tests.helpers.router_driver import Driver, counter, home, number, spread_map
-from tests.helpers.router_model import ModelCluster, ModelConnection, RandomFaults
+from tests.helpers.router_model import ModelCluster, RandomFaults
 from tests.helpers.router_watches import connected, events, keys, pinned_map, put, watch
 
 pytestmark = pytest.mark.slow
@@ -33,36 +33,6 @@ _NUMBER = struct.Struct(">q")
 KEY = encode_key("k")
 PREVIOUS = 8
 LARGE = 10_000
-_COUNT_AT = COMMAND_HEADER.size - 2
-"""The position of a batch's command count."""
-
-
-class Records:
-    """Records how many commands each record has. For each batch, ``refuse`` may return an answer that
-    replaces applying it."""
-
-    def __init__(self, cluster: ModelCluster) -> None:
-        self.sizes: list[int] = []
-        self.refuse: Callable[[bytes], bytes | None] = lambda record: None
-        self.refused = 0
-        self._operation = cluster.operation
-        cluster.operation = self._arrive  # type: ignore[method-assign]  # stands before it
-
-    def _arrive(self, connection: ModelConnection, request: int, group: GroupId, record: bytes) -> None:
-        if record[0] == Kind.BATCH:
-            self.sizes.append(int.from_bytes(record[_COUNT_AT : _COUNT_AT + 2], "big"))
-            answer = self.refuse(record)
-            if answer is not None:
-                self.refused += 1
-                connection.answer(request, answer)
-                return
-        elif record[0] == Kind.COMMAND:
-            self.sizes.append(1)
-        self._operation(connection, request, group, record)
-
-    def once(self, answer: bytes) -> None:
-        """Refuses the next batch."""
-        self.refuse = lambda record: answer if not self.refused else None
 
 
 def staged(cluster: ModelCluster | None = None, **options: Any) -> tuple[Driver, Reference, Records]:
@@ -109,18 +79,6 @@ def test_answers_of_batches_of_several_slots_and_of_other_calls_are_told_apart()
 
 
 # --- Refused as a whole -----------------------------------------------------------------------------------
-
-REFUSALS = {
-    "LOST": encode_answer(Code.LOST, 0),
-    "NOT_LEADER": encode_answer(Code.NOT_LEADER, 0),
-    "NOT_LEADER but another": encode_answer(Code.NOT_LEADER, 0, U32.pack(2)),
-    "WRONG_SLOT": encode_answer(Code.WRONG_SLOT, 0),
-    "UNAVAILABLE": encode_answer(Code.UNAVAILABLE, 0),
-    "OVERLOADED": encode_answer(Code.OVERLOADED, 0, b"too much"),
-    "BAD_REQUEST": encode_answer(Code.BAD_REQUEST, 0, b"not a batch"),
-    "WRONG_SLOT as logged": encode_answer(Code.WRONG_SLOT, 9),
-    "OUT_OF_ORDER": encode_answer(Code.OUT_OF_ORDER, 9),
-}
 
 
 @pytest.mark.parametrize("answer", REFUSALS.values(), ids=list(REFUSALS))

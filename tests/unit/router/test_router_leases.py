@@ -18,7 +18,7 @@ from quorate.router.session.registrations import RegistrationState
 from quorate.router.session.settings import SessionSettings
 from quorate.router.wire.connection import MOVES, Capabilities
 from quorate.router.wire.frames import HEADER_BYTES, VERSION, decode_control
-from tests.helpers.router_driver import Driver, counter, home, lock, number
+from tests.helpers.router_driver import Driver, counter, home, idle_holder, lock, number
 from tests.helpers.router_model import ModelCluster, RandomFaults
 
 _NUMBER = struct.Struct(">q")
@@ -37,18 +37,6 @@ def test_keepalives_keep_a_lock_whatever_nodes_know_of_moving_slots(features: tu
     assert lease is not None and lease.state(driver.now_ms) == LeaseState.CONNECTED
     assert driver.core.state(driver.now_ms) == LeaseState.CONNECTED
     assert not driver.lost
-
-
-def idle_holder(driver: Driver) -> tuple[LeaseClock, int]:
-    """Returns a lease under which only a lock is held, and the node that receives its keepalives."""
-    ref = lock("l")
-    driver.wait(driver.command(ref, LockOp.ACQUIRE, [], deferred=True))
-    lease = driver.core.lease(home(driver, ref))
-    assert lease is not None
-    lease.hold()
-    link = driver.core.groups[home(driver, ref)].link
-    assert link is not None and link.node_id is not None
-    return lease, link.node_id
 
 
 def test_a_lock_survives_the_loss_of_the_connection_that_carried_its_keepalives() -> None:

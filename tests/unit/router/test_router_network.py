@@ -7,10 +7,9 @@ import sys
 
 import pytest
 
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import ISOLATED, environment
 from tests.helpers.waiting import GUARD_S
 
-ISOLATED = ("unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
 LISTENING = """
 import socket, sys
 import trio

@@ -3,9 +3,8 @@
 import pytest
 
 from quorate.router.session.settings import PATIENCE_MS, SessionSettings
-from tests.helpers.router_driver import Driver
+from tests.helpers.router_driver import Driver, idle_holder
 from tests.helpers.router_model import ModelCluster
-from tests.unit.router.test_router_leases import idle_holder
 
 
 class Held(Driver):

@@ -17,8 +17,8 @@ import quorate
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.primitives.levels import LEVEL
 from tests.helpers.devprocess import free_port
-from tests.helpers.replicas import members
-from tests.helpers.waiting import GUARD_S, guard_each_wait
+from tests.helpers.replicas import members, refusal, running
+from tests.helpers.waiting import GUARD_S
 
 
 class Place:
@@ -59,21 +59,6 @@ async def place(tmp_path: Path) -> AsyncIterator[Place]:
     place = Place(tmp_path)
     async with sole_voter(place.founder):
         yield place
-
-
-@asynccontextmanager
-async def running(config: quorate.ReplicaConfig) -> AsyncIterator[quorate.Client]:
-    async with members({config.name: config}) as replicas, replicas[config.name].client() as client:
-        with guard_each_wait():
-            yield client
-
-
-async def refusal(config: quorate.ReplicaConfig) -> str:
-    """Why the node cannot start."""
-    with pytest.raises(quorate.StartError) as refused, trio.fail_after(GUARD_S):
-        async with quorate.Replica(config):
-            await trio.sleep_forever()
-    return str(refused.value)
 
 
 async def nodes(client: quorate.Client) -> dict[str, tuple[Any, ...]]:

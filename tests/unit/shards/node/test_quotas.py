@@ -13,7 +13,7 @@ import trio
 import quorate
 from quorate.shards.node import maintenance
 from quorate.shards.node import quotas as quotas_module
-from tests.helpers.admin_requests import ask
+from tests.helpers.admin_requests import ask, reached
 from tests.helpers.checked_entries import KINDS, ROLES, CheckedEntry
 from tests.helpers.devprocess import free_port
 from tests.helpers.slot_order import names_in_slot_order
@@ -39,14 +39,6 @@ async def one_node(folder: Path, listen: str = "", **options: Any) -> AsyncItera
         async with quorate.Replica(config) as replica:
             await replica.ready()
             yield replica
-
-
-async def reached(client: quorate.Client) -> None:
-    """Waits until a quota of the first namespace is reached."""
-    while True:
-        if (await client.admin("quotas"))["quotas"][0]["reached"]:
-            return
-        await trio.sleep(0.05)
 
 
 async def accepted(call: Callable[[], Awaitable[Any]]) -> Any:

@@ -12,8 +12,7 @@ import quorate
 from quorate.ops.backups import restoring, saving
 from quorate.ops.commands.cluster.recover import recover
 from quorate.shards.node.offline.restoring import Wishes
-from tests.helpers.replicas import NAMES, configs, members
-from tests.unit.shards.node.test_joining import refusal, running
+from tests.helpers.replicas import NAMES, configs, members, refusal, running
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 

@@ -11,8 +11,8 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.engine.access.audit import Caller
 from tests.fuzz.asking import GROUP
+from tests.helpers.lost_rights import Client
 from tests.helpers.users_stage import FAR, Users
-from tests.unit.shards.engine.access.test_lost_rights import Client
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long("scenarios")]
 

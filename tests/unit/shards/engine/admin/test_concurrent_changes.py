@@ -2,50 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 import pytest
 
 from quorate.ops.nodes.new_tokens import new_token
-from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP
-from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.control import READ_ONLY
-from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.system.quotas import quotas
 from quorate.shards.replica.system.timing import timing_of
-from tests.fuzz.whole_nodes import Stage
+from tests.helpers.administered_stage import Administered, Request
 
 pytestmark = pytest.mark.interpreted
-Request = Sequence[Any]
-
-
-class Administered(Stage):
-    def __init__(self) -> None:
-        super().__init__()
-        self.begin(Caller("test", is_trusted=True))
-
-    @property
-    def leader(self) -> Engine:
-        [found] = [one.engine for one in self.cluster.up.values() if one.engine.groups[SYSTEM_GROUP].leads]
-        return found
-
-    def send(self, *requests: Request) -> None:
-        self.received.clear()
-        for at, request in enumerate(requests):
-            self.frame(FrameKind.ADMIN, encode_control(FrameKind.ADMIN, [at, *request])[HEADER_BYTES:])
-
-    def done(self) -> list[bool]:
-        """Whether each request has succeeded."""
-        frames = [frame for frame in self.received if frame[4] == FrameKind.ADMIN_REPLY]
-        return [one[1] == Code.OK for one in sorted(decode_control(one[HEADER_BYTES:])[0] for one in frames)]
-
-    def together(self, *requests: Request) -> list[bool]:
-        self.send(*requests)
-        self.run(300)
-        return self.done()
 
 
 @pytest.fixture(scope="module")

@@ -6,39 +6,15 @@ from collections import Counter
 import pytest
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
-from quorate.router.shardmap import ShardMap
 from quorate.shards.engine.balancing.planner import place_new_group, plan
 from quorate.shards.engine.balancing.preview import carried_out
-from quorate.shards.engine.balancing.rules import Rules
 from quorate.shards.engine.balancing.steps import Limits, Observations
 from quorate.shards.engine.health.readiness import groups_to_replace
 from quorate.shards.replica.system.hosts import host_of_node, process_name
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
 from tests.helpers.planned_clusters import CALM, MANY, apart, become, counts, founded, joined
-
-
-def names(state):
-    return {node: info.name for node, info in state.shard_map.nodes.items()}
-
-
-def nodes_of(state, computer):
-    return [node for node, name in names(state).items() if host_of_node(name) == computer]
-
-
-def renamed(state, node, name):
-    old = state.shard_map
-    nodes = {**old.nodes, node: old.nodes[node]._replace(name=name)}
-    return state._replace(
-        shard_map=ShardMap(old.version, old.cluster_id, old.salt, nodes, {}, old.owners, old.epochs)
-    )
-
-
-def with_processes(state, computer, count):
-    for number in range(len(nodes_of(state, computer)) + 1, count + 1):
-        state = joined(state, 1)
-        state = renamed(state, max(state.members), process_name(computer, number))
-    return state
+from tests.helpers.planned_computers import broken, names, nodes_of, renamed, settled, voters, with_processes
 
 
 def of_computers(count, processes, groups, **options):
@@ -46,32 +22,6 @@ def of_computers(count, processes, groups, **options):
     for number in range(1, count + 1):
         state = with_processes(state, f"n{number}", processes)
     return state
-
-
-def voters(state, placed):
-    named = names(state)
-    return [host_of_node(named[one.node]) for one in placed if one.role == ReplicaRole.VOTER]
-
-
-def settled(state, seen=CALM, limits=MANY):
-    """Carries out all plans, and checks each step."""
-    for _ in range(2000):
-        steps = plan(state, seen, limits)
-        if not steps:
-            return state
-        for step in steps:
-            computers = voters(state, step.placed)
-            assert len(set(computers)) == len(computers), step.reason
-        state = carried_out(state, steps)
-    raise AssertionError(f"never settles: {steps[0].reason}")
-
-
-def broken(state):
-    rules = Rules(state)
-    return {
-        rules.broken(group, [one.node for one in placed if one.role == ReplicaRole.VOTER])
-        for group, placed in state.placements.items()
-    } - {""}
 
 
 def scattered(chance):

@@ -19,10 +19,10 @@ from quorate.shards.frontends.etcd.space import KeySpace
 from quorate.shards.frontends.etcd.wire.messages import Fields, encode
 from quorate.shards.frontends.etcd.wire.refusals import NO_SPACE
 from quorate.shards.node import maintenance, quotas
+from tests.helpers.admin_requests import reached
 from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S, guard_each_wait
-from tests.unit.shards.node.test_quotas import reached
 
 pytestmark = pytest.mark.cluster
 

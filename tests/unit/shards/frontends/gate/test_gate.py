@@ -13,20 +13,9 @@ from quorate.shards.frontends.gate.cluster_news import ClusterNews
 from quorate.shards.frontends.gate.gate import CHECK_S, LOCAL_CALLER, NO_NEWS, START_S, Gate, Pass
 from quorate.shards.replica.system.access import NO_ACCESS, Access
 from quorate.shards.replica.system.timing import USUAL
+from tests.helpers.gates import gate_of, older_token
 
 HERE, THERE = Caller("10.0.0.1"), Caller("10.0.0.2")
-
-
-def older_token(user):
-    """One with a random salt, as older releases make it."""
-    text, token = new_token(user)
-    return text, token._replace(hash=PasswordHasher(1, 8, 1).hash(text.split("_")[2]))
-
-
-def gate_of(*tokens, expires=None, news=None):
-    users = {token.user: () for token in tokens}
-    access = Access(True, users, {}, {token.id: token for token in tokens}, expires or {})
-    return Gate(lambda: access, news=news)
 
 
 @pytest.fixture

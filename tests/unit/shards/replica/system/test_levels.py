@@ -14,9 +14,8 @@ from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.replica.messages.wire import PeerFrameKind, frame
 from quorate.shards.replica.system.levels import FORMER_LEVELS, OWN_LEVELS, Levels, obstacle_to_level
 from quorate.shards.replica.system.state import Member, NodeState
-from quorate.shards.runtime.peers.handshake import PEER_VERSION, Hello, Purpose, decode_hello, encode_hello
-
-HELLO = Hello(PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), Levels(1, 7), 3)
+from quorate.shards.runtime.peers.handshake import decode_hello, encode_hello
+from tests.helpers.fake_engine import HELLO
 
 
 def obstacle(states: dict[int, int], levels: dict[int, Levels], level: int) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
 import pytest
@@ -16,14 +16,13 @@ from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.node.platform import SystemClock
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import SectionKind, section
-from quorate.shards.replica.system.levels import Levels
 from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.runtime.peers.bootstrap import Founder, Started
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.peers.peers import Peers
 from quorate.shards.runtime.process.config import Address, NodeFailed, NodeRemoved, StartError, address_text
-from tests.helpers.frame_stream import Witness
+from tests.helpers.fake_engine import FakeEngine
 from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S
 
@@ -66,36 +65,6 @@ class Record:
         if self.founding is not None and self.founding != dict(stores):
             raise InvariantViolation("recorded twice")
         self.founding = dict(stores)
-
-
-class FakeEngine(Witness):
-    """Records the calls."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.foundings: list[InitialCluster] = []
-        self.shard_map: ShardMap | None = None
-        self.cluster: ClusterState | None = None
-        self.events: list[tuple[object, ...]] = []
-
-    @property
-    def formed(self) -> bool:
-        return bool(self.foundings)
-
-    def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
-        raise AssertionError("no node joins here")
-
-    def form(self, founding: InitialCluster) -> None:
-        self.foundings.append(founding)
-
-    def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
-        self.events.append(("up", node, boot_id))
-
-    def peer_down(self, node: NodeId) -> None:
-        self.events.append(("down", node))
-
-    def peer_sections(self, node: NodeId, payload: bytes) -> None:
-        self.events.append(("sections", node, payload))
 
 
 class Node:

@@ -34,8 +34,7 @@ from quorate.shards.runtime.peers.membership import (
 )
 from quorate.shards.runtime.peers.peers import Peers
 from tests.helpers.cluster_state import NEW, Cluster
-from tests.unit.shards.replica.system.test_levels import HELLO
-from tests.unit.shards.runtime.peers.test_founding_peers import FakeEngine
+from tests.helpers.fake_engine import HELLO, FakeEngine
 
 
 def hello(node: int, name: str, store_id: bytes, levels: Levels = OWN_LEVELS) -> Hello:
