@@ -75,7 +75,8 @@ def interpreter(language, folder):
 def launcher(folder):
     """Makes a command ``quorate`` that notes its process id in ``folder``, under that of its parent."""
     path = folder / "quorate"
-    path.write_text(f'#!/bin/sh\necho $$ > "$0.$PPID"\nexec {shlex.join(COMMAND)} "$@"\n')
+    note = 'echo $$ > "$0.new$$" && mv "$0.new$$" "$0.$PPID"'  # A reader must never find the file empty.
+    path.write_text(f'#!/bin/sh\n{note}\nexec {shlex.join(COMMAND)} "$@"\n')
     path.chmod(0o700)
     return path
 
