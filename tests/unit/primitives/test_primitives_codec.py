@@ -463,6 +463,8 @@ FLAT = st.lists(
     max_size=25,
 )
 
+pytestmark = pytest.mark.slow
+
 
 @given(FLAT)
 def test_flat_envelopes_have_the_bytes_that_cbor2_gives_them(items: list[Any]) -> None:

@@ -16,9 +16,10 @@ from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.slow
+
 
 @both_loops
-@pytest.mark.slow
 async def test_a_lock_that_is_granted_after_its_slot_moved_reaches_a_busy_client(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -18,6 +18,8 @@ from quorate.router.tls.certificates import CertificateError, Credentials
 from quorate.shards.runtime.process.certificate_expiry import certificate_ends
 from tests.helpers.certificates import files
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_silent_connection_is_closed(tmp_path: Path) -> None:
     create_ca(tmp_path, 1)
