@@ -43,6 +43,7 @@ from quorate.primitives.wire.limits import (
 )
 from quorate.primitives.wire.unreadable import Unreadable
 
+pytestmark = pytest.mark.slow
 ZONES = st.integers(-14 * 60, 14 * 60).map(lambda minutes: timezone(timedelta(minutes=minutes)))
 SCALARS = (
     st.none()
@@ -462,8 +463,6 @@ FLAT = st.lists(
     | st.sampled_from([0, 1, 23, 24, 255, 256, 300]).map(bytes),
     max_size=25,
 )
-
-pytestmark = pytest.mark.slow
 
 
 @given(FLAT)
