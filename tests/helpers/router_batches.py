@@ -31,7 +31,7 @@ class Records:
         self.refuse: Callable[[bytes], bytes | None] = lambda record: None
         self.refused = 0
         self._operation = cluster.operation
-        cluster.operation = self._arrive  # type: ignore[method-assign]  # stands before it
+        cluster.operation = self._arrive  # The model has no hook for records that arrive.
 
     def _arrive(self, connection: ModelConnection, request: int, group: GroupId, record: bytes) -> None:
         if record[0] == Kind.BATCH:

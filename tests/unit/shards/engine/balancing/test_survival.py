@@ -29,7 +29,7 @@ from quorate.shards.replica.system.state import NodeState, PlacedReplica, Replic
 from tests.helpers.administered import Administered
 from tests.helpers.chance import TIMES
 from tests.helpers.planned_clusters import CALM, MANY, become, counts, founded, joined
-from tests.helpers.planned_computers import broken, nodes_of, settled, with_processes
+from tests.helpers.planned_hosts import broken, nodes_of, settled, with_processes
 
 
 def in_zones(zones, **options):

@@ -1,4 +1,4 @@
-"""Builds cluster states with several nodes on each computer, and checks their placement."""
+"""Builds cluster states with several nodes on each host, and checks their placement."""
 
 from quorate.router.shardmap import ShardMap
 from quorate.shards.engine.balancing.planner import plan
@@ -13,8 +13,8 @@ def names(state):
     return {node: info.name for node, info in state.shard_map.nodes.items()}
 
 
-def nodes_of(state, computer):
-    return [node for node, name in names(state).items() if host_of_node(name) == computer]
+def nodes_of(state, host):
+    return [node for node, name in names(state).items() if host_of_node(name) == host]
 
 
 def renamed(state, node, name):
@@ -25,10 +25,10 @@ def renamed(state, node, name):
     )
 
 
-def with_processes(state, computer, count):
-    for number in range(len(nodes_of(state, computer)) + 1, count + 1):
+def with_processes(state, host, count):
+    for number in range(len(nodes_of(state, host)) + 1, count + 1):
         state = joined(state, 1)
-        state = renamed(state, max(state.members), process_name(computer, number))
+        state = renamed(state, max(state.members), process_name(host, number))
     return state
 
 
@@ -44,8 +44,8 @@ def settled(state, seen=CALM, limits=MANY):
         if not steps:
             return state
         for step in steps:
-            computers = voters(state, step.placed)
-            assert len(set(computers)) == len(computers), step.reason
+            hosts = voters(state, step.placed)
+            assert len(set(hosts)) == len(hosts), step.reason
         state = carried_out(state, steps)
     raise AssertionError(f"never settles: {steps[0].reason}")
 
