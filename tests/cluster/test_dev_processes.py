@@ -13,18 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.helpers.devprocess import COMMAND, Dev, environment, free_port, quorate
+from tests.helpers.devprocess import COMMAND, Dev, environment, free_port, gone, quorate
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-
-
-def is_gone(pid: int) -> bool:
-    """Whether the process has ended; a zombie counts as ended."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return True
 
 
 def wait_for_leaders(dev: Dev, count: int) -> None:
@@ -51,7 +43,7 @@ def test_three_nodes_serve_and_an_interrupt_leaves_nothing() -> None:
         assert subprocess.check_output(command, shell=True, cwd="/", text=True, env=environment()) == "1\n"
         assert dev.stop(signal.SIGINT) == 130
     assert dev.errors == []
-    assert all(is_gone(pid) for pid in dev.pids.values())
+    assert all(gone(pid) for pid in dev.pids.values())
     assert not directory.exists()
 
 
@@ -81,7 +73,7 @@ def test_its_last_line_adds_a_node_which_returns_with_the_others(tmp_path: Path)
         assert quorate("counter", "get", "c", url=f"quorate://127.0.0.1:{port + 1}").stdout == "1\n"
         assert " serve --name n3 " in dev.wait_for("  .* serve .*")[0]
         assert quorate("member", "remove", "n2", url=dev.url).returncode == 0
-        wait_until(lambda: is_gone(dev.pids["n2"]))
+        wait_until(lambda: gone(dev.pids["n2"]))
         assert quorate("counter", "get", "c", url=dev.url).stdout == "1\n"
     removed, ended = dev.errors
     assert removed == "quorate: n2 was removed from the cluster"
@@ -117,7 +109,7 @@ def test_nodes_end_with_dev_even_if_it_is_killed() -> None:
         directory = Path(dev.wait_for(r"node: n1 .* data=(\S+)")[1]).parent
         dev.wait_until_ready()
         dev.process.kill()
-        wait_until(lambda: all(is_gone(pid) for pid in dev.pids.values()))
+        wait_until(lambda: all(gone(pid) for pid in dev.pids.values()))
     assert directory.name.startswith("quorate-")
     shutil.rmtree(directory)
 
@@ -146,7 +138,7 @@ def test_dev_restarts_nodes_under_nohup_with_a_full_disk() -> None:
         process.send_signal(signal.SIGHUP)
         node = int(subprocess.check_output(["ps", "-o", "pid=", "--ppid", str(process.pid)]))
         os.kill(node, signal.SIGKILL)
-        wait_until(lambda: is_gone(node))
+        wait_until(lambda: gone(node))
         assert quorate(*add, url=f"quorate://127.0.0.1:{port}").stdout == "2\n"
         process.terminate()
         assert process.wait(timeout=GUARD_S) == 0
