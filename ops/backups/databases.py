@@ -22,11 +22,11 @@ from quorate.ops.cli.values import show_seconds
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
 from quorate.router.lineage import successor_id
+from quorate.shards.node.classes import Classes
 from quorate.shards.node.offline.recovering import Survivor
 from quorate.shards.node.offline.restoring import Restored, Wishes
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, StoreFull
 from quorate.shards.replica.system.orderings import RAFT
-from quorate.shards.replica.system.seals import NO_SEALS, OwnSeals
 from quorate.shards.runtime.peers.membership import decode_admission, encode_admission
 from quorate.shards.storage.database.cache import CacheDirectory
 from quorate.shards.storage.database.connection import DatabaseConnection
@@ -139,7 +139,7 @@ def recover(
     is_confirmed: Callable[[], bool],
     *,
     lock_wait_s: float | None,
-    seals: OwnSeals = NO_SEALS,
+    classes: Classes | None = None,
 ) -> bool:
     """Makes what the journal has the whole cluster, under a new id. Returns False unless the user
     confirms. Raises Failure."""
@@ -156,7 +156,9 @@ def recover(
         cache.store.load()
         if not cache.store.replicas():
             raise Failure(f"the cluster has never served: delete it with {journal.removal}")
-        survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S), seals=seals)
+        survivor = Survivor(
+            cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S), classes=classes
+        )
         _describe(state)
         if survivor.state.access.tokens:
             notice("tokens that were revoked since then are valid again; check `quorate token ls` afterwards")

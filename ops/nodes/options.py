@@ -151,11 +151,11 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     stop_machine: Annotated[
         Repeated | None, Option("NAME", parse=_names, sets="NodeConfig.stopped_machines")
     ] = None
-    """Stop this state machine for good, because a call of it never ends. Copy NAME@REVISION from the log, and
-    give it to all nodes. May be repeated."""
+    """Refuse the calls of this state machine, because one of them never ends. Copy NAME@REVISION from the
+    log, and give it to all nodes. Below feature level 16, that stops it for good. May be repeated."""
     reseal: Annotated[Repeated | None, Option("CLASS:VERSION", parse=_names, sets="NodeConfig.reseal")] = None
-    """Accept an edit of a deployed version of a state machine, as in Orders:1, or of any with `all`. The edit
-    must change no row and no result. Remove the option once all nodes run the edit. May be repeated."""
+    """Below feature level 16, accept an edit of a state machine's version, as in Orders:1, or of any with
+    `all`. The edit must change no row and no result. Later levels accept every edit. May be repeated."""
     groups: Annotated[WholeOrAuto | None, Option(parse=_groups, sets="NodeConfig.groups")] = None
     """Number of data groups in a new cluster, not counting group 0. Must be the same on all initial members.
     auto: one for each process, doubled as nodes join. Default: 16."""

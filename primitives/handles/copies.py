@@ -46,7 +46,7 @@ def _copied(given: Any) -> Any:
 
 def _copied_by_parts(given: Any) -> Any:
     """For a view of a dict, or a record that has a lock or a connection besides its fields."""
-    from quorate.primitives.handles.typed_codec import with_fields  # It loads msgspec.
+    from quorate.primitives.wire.typed_codec import with_fields  # It loads msgspec.
 
     if (record := with_fields(given, _copied)) is not None:
         return record

@@ -14,7 +14,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import Request
 from quorate.primitives.handles.handle import ClientPort
-from quorate.primitives.handles.plain_codec import Codec
+from quorate.primitives.wire.plain_codec import Codec
 from quorate.primitives.wire.records import Answer
 
 

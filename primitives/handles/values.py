@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Never, overload
 
 from typing_extensions import TypeVar
 
-from quorate.primitives.handles.plain_codec import PLAIN as PLAIN
-from quorate.primitives.handles.plain_codec import Codec as Codec
+from quorate.primitives.wire.plain_codec import PLAIN as PLAIN
+from quorate.primitives.wire.plain_codec import Codec as Codec
 
 V = TypeVar("V", default=Any)
 """The type of a handle's values."""
@@ -46,6 +46,6 @@ def codec_of(kind: Any, *, or_none: bool = False) -> Codec:
     type cannot be stored."""
     if kind is UNTYPED or kind is Any or kind is object:
         return PLAIN
-    from quorate.primitives.handles.typed_codec import typed_codec  # It loads msgspec.
+    from quorate.primitives.wire.typed_codec import typed_codec  # It loads msgspec.
 
     return typed_codec(kind, or_none)

@@ -49,6 +49,7 @@ from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import PLAIN, WAITER
 from quorate.primitives.host.deduplication import DeduplicationTable, Target
 from quorate.primitives.host.draining import Draining
+from quorate.primitives.host.effects.applying import Effects
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import ATTENDED
@@ -58,6 +59,7 @@ from quorate.primitives.host.transactions import Transactions, has_steps
 from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.unsent import UnsentMarks
 from quorate.primitives.levels import (
+    LEVEL_OF_EFFECTS,
     LEVEL_OF_HOLDS,
     LEVEL_OF_MANY_WAITS,
     LEVEL_OF_RESERVATIONS,
@@ -100,6 +102,7 @@ class Commands:
         "_alive",
         "_answers_stored_max",
         "_draining",
+        "_effects",
         "_epochs",
         "_execution",
         "_instances",
@@ -123,6 +126,7 @@ class Commands:
         two_phase: Participant,
         draining: Draining,
         unsent: UnsentMarks,
+        effects: Effects,
         answers_stored_max: int,
     ) -> None:
         self._transactions: Final = transactions
@@ -130,6 +134,7 @@ class Commands:
         self._reserved: Final = two_phase.reservations.slots
         self._draining: Final = draining
         self._unsent: Final = unsent
+        self._effects: Final = effects
         self._execution: Final = execution
         self._sessions: Final = sessions
         self._alive: Final = sessions.alive
@@ -144,10 +149,10 @@ class Commands:
         is deferred.
 
         Four refusals do not consume the command's sequence number: ``SESSION_LOST``, ``WRONG_SLOT``,
-        ``OUT_OF_ORDER`` (an earlier command is missing, or its data are reserved) and ``ANSWERS_FULL`` (the
-        deduplication table is full). Even with ``ANSWERS_FULL``, the earlier answers that the command
-        acknowledges are dropped from the table. A retry gets ``FORGOTTEN`` if the command was applied and its
-        answer was dropped in that way.
+        ``OUT_OF_ORDER`` (an earlier command is missing, its data are reserved, or its effects are stale) and
+        ``ANSWERS_FULL`` (the deduplication table is full). Even with ``ANSWERS_FULL``, the earlier answers
+        that the command acknowledges are dropped from the table. A retry gets ``FORGOTTEN`` if the command
+        was applied and its answer was dropped in that way.
         """
         (
             session_id,
@@ -203,6 +208,10 @@ class Commands:
                 code, answer = self._transactions.apply(instance, dedup.session, command)
             elif has_steps(type_, op) and self._execution.context.level >= LEVEL_OF_RESERVATIONS:
                 code, answer = self._two_phase.command(instance, dedup.session, command)
+            elif self._has_effects(instance):
+                code, answer = self._effects.apply(instance, dedup.session, sequence, args, body)
+                if code == Code.OUT_OF_ORDER:
+                    return answer
             else:
                 code, answer = self._execution.apply(instance, dedup.session, sequence, op, args, body)
         dedup.last = sequence
@@ -221,6 +230,10 @@ class Commands:
         if answers < self._older_max:
             return False
         return answers >= self._answers_stored_max or self._execution.context.level < LEVEL_OF_MANY_WAITS
+
+    def _has_effects(self, instance: Instance) -> bool:
+        """Whether the partition's commands carry effects in place of calls; see ``effects/``."""
+        return instance.is_compared and self._execution.context.level >= LEVEL_OF_EFFECTS
 
     @property
     def _has_transactions(self) -> bool:
@@ -294,8 +307,9 @@ class Commands:
                 answer = self._at_once(
                     instance, type_, dedup.session, sequence, op, arguments[index], bodies[index]
                 )
-                dedup.last = sequence
-                executed += 1
+                if answer[0] != Code.OUT_OF_ORDER:  # Stale effects consume no sequence number.
+                    dedup.last = sequence
+                    executed += 1
                 if answer is PLAIN:
                     plain += 1
                 if context.resolved:
@@ -331,6 +345,8 @@ class Commands:
         """
         if instance is None or instance.type != type:
             return self._refusal(Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH)
+        if self._has_effects(instance):
+            return self._effects.apply(instance, number, sequence, args, body)[1]
         return self._execution.apply(instance, number, sequence, op, args, body)[1]
 
     def _store(self, dedup: DeduplicationTable, sequence: int, answer: bytes, target: Target) -> None:

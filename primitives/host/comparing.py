@@ -1,6 +1,9 @@
 """Detects users' state machines whose replicas have diverged, and stops these state machines.
 
-Here, a machine is a primitive whose class a user wrote; see ``machine/machine_base.py``. The host keeps a
+Replicas can diverge only below feature level 16, where each of them runs the user's code. A state machine
+that was stopped then stays stopped.
+
+Here, a machine is a primitive whose class a user wrote; see ``types/machine/base.py``. The host keeps a
 *digest* of everything that a machine's commands and timers changed and answered. Some seconds after a change,
 a timer takes a *checkpoint*: the digest as of that entry. The group's leader logs its checkpoint, and each
 replica compares it with its own when it applies that record. A replica that differs has both digests logged,
@@ -68,7 +71,7 @@ _REASON: Final = b"reason"
 place of a node name."""
 _EARLIER: Final = "a call was interrupted or skipped before a restart or a recovery"
 _DIFFERENT: Final = "its replicas came to different results: "
-_NEW: Final = _STATE.pack(0, _NONE, 0, _NONE)
+NEW_DIGEST: Final = _STATE.pack(0, _NONE, 0, _NONE)
 _CHECK: Final = bytes((HostTimer.COMPARE, 0))
 _REMIND: Final = bytes((HostTimer.COMPARE, 1))
 
@@ -114,7 +117,7 @@ class Comparing:
         self._tables: Final = tables
         self._instances: Final = instances
         self._owned: Final = owned
-        self._row = _NEW
+        self._row = NEW_DIGEST
         """The digest row (``_STATE``) of the state machine whose call is being executed."""
         self._halts = False
         """Whether :meth:`add` must mark the state machine of the current call as halted."""
@@ -186,7 +189,7 @@ class Comparing:
         This also loads the running hash of the state machine's changes, so call it before :meth:`add` updates
         that hash.
         """
-        row = self._row = instance.digest or _NEW
+        row = self._row = instance.digest or NEW_DIGEST
         return not _runs(row)
 
     def halt(self, instance: Instance, reason: str) -> None:
@@ -357,7 +360,7 @@ class Comparing:
 
 def is_inert(instance: Instance | None) -> bool:
     """Whether a log entry has deleted or stopped the primitive, so that no replica runs its code."""
-    return instance is None or (instance.digest or _NEW)[0] & _IS_STOPPED != 0
+    return instance is None or (instance.digest or NEW_DIGEST)[0] & _IS_STOPPED != 0
 
 
 def _runs(row: bytes) -> bool:

@@ -12,6 +12,7 @@ from typing import Final
 from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER
 from quorate.primitives.host.deduplication import DeduplicationTable
+from quorate.primitives.host.effects.due import SESSION_KEYS, DueCalls
 from quorate.primitives.host.execution import FAILED, Execution
 from quorate.primitives.host.failing import Failing
 from quorate.primitives.host.instances import Instances
@@ -21,7 +22,7 @@ from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.unsent import UnsentMarks
-from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
+from quorate.primitives.levels import LEVEL_OF_EFFECTS, LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64
 
@@ -43,6 +44,7 @@ class Ending:
     rows."""
 
     __slots__ = (
+        "_due",
         "_execution",
         "_failing",
         "_instances",
@@ -68,6 +70,7 @@ class Ending:
         unsent: UnsentMarks,
         two_phase: Participant,
         failing: Failing,
+        due: DueCalls,
     ) -> None:
         self._two_phase: Final = two_phase
         self._reservations: Final = two_phase.reservations
@@ -81,6 +84,7 @@ class Ending:
         self._rows_max: Final = rows_max
         self._execution: Final = execution
         self._failing: Final = failing
+        self._due: Final = due
 
     def end(self, session: Session) -> None:
         """Ends a live session, and schedules its cleanup if it needs one."""
@@ -160,9 +164,10 @@ class Ending:
         or less, call this method again in a later cleanup step.
         """
         holdings = self._instances.slot_table(slot, HostTable.HOLDING)
-        isolates = self._execution.context.level >= LEVEL_OF_INTERRUPTIONS
+        level = self._execution.context.level
+        isolates = level >= LEVEL_OF_INTERRUPTIONS
         start = U64.pack(number)
-        for key, _ in holdings.scan(start, after(start)):
+        for key, count in holdings.scan(start, after(start)):
             _, primitive_slot, revision, partition = HOLDER.unpack(key)
             primitive = PrimitiveId(SlotId(primitive_slot), Revision(revision))
             instance = self._instances.find((slot, primitive, partition))
@@ -175,7 +180,9 @@ class Ending:
                 self._skipped[slot] = None
                 continue
             done = True
-            if instance is not None:
+            if instance is not None and instance.is_compared and level >= LEVEL_OF_EFFECTS:
+                self._due.add(instance, SESSION_KEYS + start, count)
+            elif instance is not None:
                 ended = instance.machine.session_ended
                 result = self._execution.run(instance, 0, 0, ended, number)
                 if result is FAILED:

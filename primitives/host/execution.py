@@ -27,7 +27,7 @@ FAILED: Final = object()
 FAILED_TEXT: Final = b"the machine failed"
 _NO_OPERATION: Final = 255
 """No state machine has a command of this number."""
-_ROWS_TEXT: Final = b"the command touches too many rows; none has changed"
+ROWS_TEXT: Final = b"the command touches too many rows; none has changed"
 CLOSING_TEXT: Final = (
     b"the session is being ended, so nothing more is granted to it;"
     b" ask again when its lease is lost: the client has another session then"
@@ -158,7 +158,7 @@ class Execution:
         of_user = context.instance is not None and context.instance.is_compared
         if is_large and of_user and code == Code.MACHINE_FAILED:
             return code, answer
-        text = _ROWS_TEXT if is_large and of_user else FAILED_TEXT
+        text = ROWS_TEXT if is_large and of_user else FAILED_TEXT
         return Code.MACHINE_FAILED, encode_answer(Code.MACHINE_FAILED, context.revision, text)
 
     def run(self, instance: Instance, session: int, sequence: int, method: Any, *args: Any) -> Any:
@@ -192,6 +192,8 @@ class Execution:
         try:
             if instance.is_compared:
                 code, result = self.guard.query(instance, op, args, body)
+                if isinstance(self._tables.failure, RecursionError):  # The user's code went too deep.
+                    self._tables.failure = None
             else:
                 code, result = instance.machine.query(context, op, args, body)
             answer = context.answered(code, result)

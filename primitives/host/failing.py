@@ -13,9 +13,8 @@ from quorate.primitives.host.comparing import Comparing, is_inert
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.instances import Instance, Instances
-from quorate.primitives.host.layout import HOST_TARGET, OF_TARGET, HostTimer, target_of
+from quorate.primitives.host.layout import OF_TARGET, HostTimer, target_of
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.tables import Tables
 from quorate.primitives.levels import LEVEL_OF_KEPT_FAILURES
 
 REMIND_MS: Final = 5000
@@ -33,13 +32,12 @@ class FailingMachine(NamedTuple):
 class Failing:
     """The state machines of a group that have failed timers or hooks."""
 
-    __slots__ = ("_comparing", "_context", "_instances", "_slots", "_tables", "names")
+    __slots__ = ("_comparing", "_context", "_instances", "_slots", "names")
 
     def __init__(
-        self, context: HostContext, tables: Tables, instances: Instances, slots: Slots, comparing: Comparing
+        self, context: HostContext, instances: Instances, slots: Slots, comparing: Comparing
     ) -> None:
         self._context: Final = context
-        self._tables: Final = tables
         self._instances: Final = instances
         self._slots: Final = slots
         self._comparing: Final = comparing
@@ -50,13 +48,13 @@ class Failing:
         """Keeps a timer whose call has just been undone."""
         if self._keeps(instance):
             instance.machine.keep_timer(self._context, handle, payload)
-            self._remind(instance)
+            self.remind(instance)
 
     def hook_failed(self, instance: Instance, session: int) -> None:
         """Keeps a call of ``session_ended`` that has just been undone."""
         if self._keeps(instance):
             instance.machine.keep_session_ended(self._context, session)
-            self._remind(instance)
+            self.remind(instance)
 
     def _keeps(self, instance: Instance) -> bool:
         # An interrupted call stops its state machine, so nothing could retry it.
@@ -66,20 +64,17 @@ class Failing:
             and not self._comparing.is_stopped(instance)
         )
 
-    def _remind(self, instance: Instance) -> None:
+    def remind(self, instance: Instance) -> None:
+        """Notes that a state machine has failed calls, and arms its next reminder."""
         self.names[instance.key] = self._comparing.name(instance)
-        # With a round deadline, the timer replaces the one that an earlier failure has armed.
-        deadline_ms = (self._context.log_time_ms // REMIND_MS + 1) * REMIND_MS
-        payload = OF_TARGET.pack(HostTimer.FAILING, 0, instance.target)
-        self._tables.allow_host()
-        self._context.timers.arm_unnumbered(deadline_ms, HOST_TARGET, payload)
+        self._context.remind(HostTimer.FAILING, instance, REMIND_MS)
 
     def timer(self, payload: bytes) -> None:
         """Handles a reminder."""
         key = target_of(OF_TARGET.unpack(payload)[2])
         instance = self._instances.find(key)
         if instance is not None and _counts(instance)[0]:
-            self._remind(instance)
+            self.remind(instance)
         else:
             self.names.pop(key, None)
 

@@ -14,6 +14,7 @@ from typing import Final
 from quorate.primitives.host.comparing import Comparing, is_inert
 from quorate.primitives.host.deleting import Deleting
 from quorate.primitives.host.draining import Draining
+from quorate.primitives.host.effects.due import TIMER_KEYS, DueCalls
 from quorate.primitives.host.ending import Ending
 from quorate.primitives.host.execution import FAILED, Execution
 from quorate.primitives.host.failing import Failing
@@ -25,7 +26,12 @@ from quorate.primitives.host.slots import DueTimer, Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.two_phase.participant import Participant
-from quorate.primitives.levels import LEVEL_OF_BUDGETS, LEVEL_OF_INTERRUPTIONS, LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.levels import (
+    LEVEL_OF_BUDGETS,
+    LEVEL_OF_EFFECTS,
+    LEVEL_OF_INTERRUPTIONS,
+    LEVEL_OF_LARGE_KEY_SPACES,
+)
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import FIXED_REVISIONS, Fire
 
@@ -47,6 +53,7 @@ class Firing:
         "_context",
         "_deleting",
         "_draining",
+        "_due",
         "_ending",
         "_execution",
         "_failing",
@@ -70,6 +77,7 @@ class Firing:
         comparing: Comparing,
         two_phase: Participant,
         failing: Failing,
+        due: DueCalls,
         ending: Ending,
         deleting: Deleting,
         draining: Draining,
@@ -78,6 +86,7 @@ class Firing:
         self._context: Final = execution.context
         self._execution: Final = execution
         self._failing: Final = failing
+        self._due: Final = due
         self._instances: Final = instances
         self._tables: Final = tables
         self._slots: Final = slots
@@ -151,7 +160,9 @@ class Firing:
         self._slots.timers.arm(self._context.group_time_ms, HOST_TARGET, bytes((HostTimer.SWEEP,)) + after)
 
     def _fire_machine(self, instance: Instance, handle: bytes, payload: bytes) -> None:
-        if self._execution.run(instance, 0, 0, instance.machine.timer, payload) is FAILED:
+        if instance.is_compared and self._context.level >= LEVEL_OF_EFFECTS:
+            self._due.add(instance, TIMER_KEYS + handle, payload)
+        elif self._execution.run(instance, 0, 0, instance.machine.timer, payload) is FAILED:
             self._failing.timer_failed(instance, handle, payload)
 
     def _fire_host(self, payload: bytes, is_unnumbered: bool) -> None:
@@ -168,6 +179,8 @@ class Firing:
             self._deleting.timer(payload, is_unnumbered)
         elif kind == HostTimer.FAILING:
             self._failing.timer(payload)
+        elif kind == HostTimer.DUE:
+            self._due.on_reminder(payload)
         elif kind == HostTimer.DRAIN:
             self._draining.timer(payload)
         elif kind == HostTimer.IDLE:

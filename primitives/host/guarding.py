@@ -1,4 +1,5 @@
-"""Runs all code of users' state machines, so that a bad call harms only its own state machine.
+"""Runs the queries of users' state machines, and below feature level 16 all their code, so that a bad call
+harms only its own state machine. ``effects/calling.py`` runs the other calls from that level on.
 
 An exception of any class fails its call, in the same way on every replica. CPU time is different: one replica
 may finish a call that another interrupts. So a replica that interrupts a command or timer undoes it, and
@@ -55,13 +56,14 @@ class Guard:
         context.failure = ""
         result = self._answer(instance, partial(instance.machine.apply, context, op, args, body), None)
         if context.failure:
-            self._log(instance, context.failure)
+            self.log_failure(instance, context.failure)
         return result
 
-    def _log(self, instance: Instance, failure: str) -> None:
-        now_ms = self._context.group_time_ms
-        if failure not in self._logged_ms or now_ms - self._logged_ms[failure] >= LOG_AGAIN_MS:
-            self._logged_ms[failure] = now_ms
+    def log_failure(self, instance: Instance, failure: str) -> None:
+        """Logs a command's error. Only the text before its first colon says whether it is a repeat."""
+        now_ms, place = self._context.group_time_ms, failure.partition(": ")[0]
+        if place not in self._logged_ms or now_ms - self._logged_ms[place] >= LOG_AGAIN_MS:
+            self._logged_ms[place] = now_ms
             self._comparing.warn(instance, f"a command failed: {failure}")
 
     def query(self, instance: Instance, op: int, args: list[Any], body: bytes) -> Result:

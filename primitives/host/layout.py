@@ -48,6 +48,7 @@ class HostTimer:
     ATTEMPTS: Final = 11
     RESUME: Final = 12
     FAILING: Final = 13
+    DUE: Final = 14
 
 
 class Mark:
@@ -170,6 +171,7 @@ def timer_slot(row: bytes) -> int:
         HostTimer.DRAIN,
         HostTimer.IDLE,
         HostTimer.FAILING,
+        HostTimer.DUE,
     ):
         at = TARGET.size + 2
     elif kind in (HostTimer.DELETION, HostTimer.ATTEMPTS):

@@ -308,10 +308,10 @@ class Tables:
         """Counts a deferred reply as one written row against the current command's limit."""
         self.take(False)
 
-    def allow_host(self) -> None:
-        """Makes sure that the current command can write one more bookkeeping row, such as a timer, even if it
-        has reached its limit."""
-        self._host_left = max(self._host_left, 1)
+    def allow_host(self, rows: int = 1) -> None:
+        """Makes sure that the current command can write so many more bookkeeping rows, such as timers, even
+        if it has reached its limit."""
+        self._host_left = max(self._host_left, rows)
 
     def mark_dirty(self, prefix: bytes, table: BufferedTable) -> None:
         """Notes that a table has buffered writes, which the next flush must pass on."""

@@ -1,7 +1,8 @@
 """Interrupts a call of a user's state machine, but never inside the host's tables.
 
 State machines have no clock, so a node gives them a :class:`Watchdog`. Without one, as in the simulator, no
-call is interrupted. ``host/guarding.py`` decides what follows from an interruption.
+call is interrupted. ``host/effects/calling.py`` and ``host/guarding.py`` decide what follows from an
+interruption.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ class Call:
         self.log_time_ms = log_time_ms
         self.query: int | None = None
         """For a query, the hash of its method and arguments."""
+        self.identity: object = None
+        """For a call that only the leader runs: a hashable value that its resends have, too."""
         self.is_rehearsal = False
         """Whether it is a query that only measures whether a command would end in time."""
         self.is_limited = True
@@ -39,6 +42,8 @@ class Call:
         """Whether the host's own code is running, which an exception could leave half done."""
         self.is_late: Callable[[], bool] = bool
         """Returns whether the call has used up its CPU time. The watchdog sets this function."""
+        self.is_overdue = False
+        """Whether the call has taken too long, with or without CPU time. Another thread sets it."""
         self.interruption: Interrupted | None = None
         """The first interruption of this call. Its traceback shows the slow line."""
 
@@ -49,7 +54,7 @@ class Call:
 
     def check(self) -> None:
         """Raises :class:`Interrupted` if the time is up, unless the host's code runs."""
-        if self.is_late() and not self.is_shielded:
+        if (self.is_overdue or self.is_late()) and not self.is_shielded:
             error = Interrupted()
             self.interruption = self.interruption or error
             raise error
@@ -64,6 +69,9 @@ class Watchdog(Protocol):
     def forbids(self, call: Call, created: int) -> bool:
         """Returns whether an operator has stopped the state machine that was created at revision
         ``created``."""
+
+    def now_s(self) -> float:
+        """Returns the time of a monotonic clock."""
 
     def run(self, call: Call, function: Callable[[], Any]) -> Any:
         """Calls ``function``. Raises :class:`Interrupted` if it took too long, however it ended."""

@@ -2929,7 +2929,9 @@ class Machine(Handle):
     """
 
     def call(self, command: str, *arguments: codec.Value, timeout: float | None = None) -> Any:
-        """Runs the command with this name, and returns its result."""
+        """Runs the command with this name, and returns its result. An argument such as a dataclass, a
+        pydantic model, a ``UUID`` or a ``Decimal`` arrives in the plain form that a typed map stores.
+        """
         return self._call(timeout, "call", command, *arguments)
 
     def ask(

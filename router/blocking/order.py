@@ -15,8 +15,8 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.handles.holding import Held
-from quorate.primitives.handles.plain_codec import PLAIN
 from quorate.primitives.types.map.handle import _ANY
+from quorate.primitives.wire.plain_codec import PLAIN
 from quorate.primitives.wire.together import split_name
 
 READ: Final = "read"

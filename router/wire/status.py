@@ -367,6 +367,9 @@ class NodeStatus(Counters):
     """Stopped state machines on this node."""
     failed_calls: NotRequired[list[FailedCalls]]
     """The first 256 state machines on this node that have failed timers or hooks."""
+    old_logs: NotRequired[int]
+    """On a node with users' state machines: how many replicas could still run calls from below feature level
+    16. An edited class needs 0 on all nodes."""
     differing: NotRequired[list[DifferingGroup]]
     """Groups whose replicas differ."""
     backup: NotRequired[Backup | None]

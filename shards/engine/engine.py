@@ -39,6 +39,7 @@ from dataclasses import replace
 from typing import Final
 
 from quorate.primitives.errors import ProtocolError
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
@@ -141,6 +142,8 @@ class Engine:
         self.settings: Final = settings
         self._clock: Final = clock
         self._on_state: Final = state_changed
+        self._level = 0
+        """The feature level in the last state of the cluster."""
         self._process: Final[Process] = NoProcess() if process is None else process
         self._inbox: list[Event] = []
         self._proposals: Final[dict[int, Callable[[int, bytes], object]]] = {}
@@ -642,6 +645,11 @@ class Engine:
         """Tells the engine's parts that the cluster's state has changed."""
         if self.cluster is not None:
             self._replicas.levels.follow(self.cluster.level, self.cluster.former_level)
+            if self._level < LEVEL_OF_EFFECTS <= self.cluster.level:
+                for driver in self.groups.values():
+                    if driver.leads:  # Even a quiesced group logs an entry of the new level.
+                        self.local_groups.touch(driver)
+            self._level = self.cluster.level
             if self._on_state is not None:
                 self._on_state(self.cluster)
             self.journal.state_changed(now_ms, self.cluster)

@@ -6,7 +6,13 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import MachineMissing
-from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES, LEVEL_OF_KEPT_REPLACEMENTS, LEVEL_OF_SEALS
+from quorate.primitives.levels import (
+    LEVEL_MIN,
+    LEVEL_OF_CHANGES,
+    LEVEL_OF_EFFECTS,
+    LEVEL_OF_KEPT_REPLACEMENTS,
+    LEVEL_OF_SEALS,
+)
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.context import NodeContext
@@ -42,8 +48,8 @@ class Registration:
         """The bootstrap configuration that the initial members agreed on, if this process knows it."""
         self._own: NodeInfo | None = None
         self._labels: tuple[tuple[str, str], ...] | None = None
-        self._seals: Final = OwnSeals(context.settings.seals, list(context.settings.resealed))
-        self._is_sealed = not context.settings.seals
+        self._seals: Final = OwnSeals(context.settings.seals, context.settings.resealed)
+        self._is_sealed = False
         """Whether group 0 has had this node's seals since it started. Another node may replace them later."""
         self._ticks = 0
         """Ticks since this node last compared group 0's state with its own records."""
@@ -146,7 +152,8 @@ class Registration:
             self._log(member_record(member, member._replace(state=NodeState.LEAVING)))
 
     def _must_seal(self, state: ClusterState) -> bool:
-        return not self._is_sealed and state.level >= LEVEL_OF_SEALS
+        is_due = not self._is_sealed and len(self._seals.seals) > 0
+        return is_due and LEVEL_OF_SEALS <= state.level < LEVEL_OF_EFFECTS
 
     def _labelled(self, state: ClusterState, labels: Labels) -> Labels:
         """Adds the node's own labels. They leave out the versions whose seals group 0 cannot store yet."""

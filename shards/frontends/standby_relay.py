@@ -28,7 +28,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.primitives.types.machine.machine_loading import known_versions
+from quorate.primitives.types.machine.loading import known_versions
 from quorate.router.addresses import counted_host
 from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream

@@ -1,7 +1,7 @@
 """A node: runs the engine, and connects it to the network, the clock and the disk.
 
 - ``node.py``: starts and stops a node. Start reading here.
-- ``identity.py``, ``parts.py``, ``servers.py``, ``sealing.py``: the steps that build it
+- ``identity.py``, ``parts.py``, ``servers.py``, ``classes.py``: the steps that build it
 - ``driver.py``, ``effects.py``: run the engine's rounds, and carry out their effects
 - ``loops.py``: decides when a round runs; ``hosting.py``: runs trio between the rounds
 - ``platform.py``: the network, clock and disk, real or simulated

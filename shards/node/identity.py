@@ -6,22 +6,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from quorate.primitives.levels import LEVEL_OF_CHANGES
-from quorate.primitives.types.machine.machine_loading import known_versions
+from quorate.primitives.levels import LEVEL_OF_CHANGES, LEVEL_OF_EFFECTS
+from quorate.primitives.types.machine.loading import known_versions
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.engine.engine import Engine
 from quorate.shards.logs import log
+from quorate.shards.node.classes import Classes
 from quorate.shards.node.platform import Platform
-from quorate.shards.node.sealing import own_seals
 from quorate.shards.replica.interfaces.store import Store
 from quorate.shards.replica.system.levels import OWN_LEVELS
 from quorate.shards.replica.system.machine import RECOVERIES
 from quorate.shards.replica.system.node_labels import JOINING_SEALS, whole_labels
 from quorate.shards.replica.system.orderings import RAFT, ordering_of
-from quorate.shards.replica.system.seals import encode_seals
-from quorate.shards.replica.system.state import GROUPS_AUTO, Setting
+from quorate.shards.replica.system.seals import OwnSeals, encode_seals
+from quorate.shards.replica.system.state import GROUPS_AUTO, ClusterState, Setting
 from quorate.shards.runtime.peers.bootstrap import (
     Founder,
     FoundingRecord,
@@ -31,7 +31,7 @@ from quorate.shards.runtime.peers.bootstrap import (
     Started,
     leaders_text,
 )
-from quorate.shards.runtime.peers.handshake import PEER_VERSION, Hello, Purpose
+from quorate.shards.runtime.peers.handshake import PEER_VERSION, Feature, Hello, Purpose
 from quorate.shards.runtime.peers.joining import ask_to_join
 from quorate.shards.runtime.peers.membership import (
     LABELS_MAX,
@@ -86,13 +86,27 @@ def check_restored_starts_alone(config: NodeConfig, directory: NodeRecord, store
         )
 
 
+def member_state(store: Store, store_id: bytes) -> ClusterState | None:
+    """Returns the cluster's state at the end of a store's log, if it lists the store's node. A node that has
+    just joined may have only the beginning of that log. After a crash, only the log has the latest state."""
+    from quorate.shards.node.offline.recovering import read_state  # Other nodes need not load it.
+
+    state = read_state(store)
+    is_listed = state is not None and any(one.store_id == store_id for one in state.shard_map.nodes.values())
+    return state if is_listed else None
+
+
 async def find_identity(
-    config: NodeConfig, platform: Platform, directory: NodeRecord, credentials: Credentials | None
+    config: NodeConfig,
+    platform: Platform,
+    directory: NodeRecord,
+    credentials: Credentials | None,
+    classes: Classes,
 ) -> Identity:
     """Determines the node's id and addresses. With ``--join``, it asks the cluster. Raises
     :class:`StartError` and :class:`NodeRemoved`."""
     boot_id = platform.random.randbytes(16)
-    admission = await _admission(config, platform, directory, boot_id, credentials)
+    admission = await _admission(config, platform, directory, boot_id, credentials, classes)
     if admission is None:
         # Initial members number themselves in the order of their names, so they agree without a message.
         names = sorted(config.cluster if directory.founding is None else directory.founding)
@@ -109,14 +123,14 @@ async def find_identity(
     return Identity(info, boot_id, node_ids, admission)
 
 
-def join_request(config: NodeConfig) -> JoinRequest:
+def join_request(config: NodeConfig, seals: OwnSeals) -> JoinRequest:
     """Returns the request in which this node describes itself to the members in ``--join``."""
     client, peer = address_text(config.advertise), address_text(config.cluster[config.name])
     given = config.labels or ()
     # Leaders refuse the calls of a state machine that a member lacks, from the member's admission on.
     labels = whole_labels(given, known_versions() if config.machines else {}, {})
     if config.machines:
-        labels += ((JOINING_SEALS, encode_seals(own_seals(config.machines, config.reseal))),)
+        labels += ((JOINING_SEALS, encode_seals(seals)),)
     if len(labels) > LABELS_MAX:  # Members refuse more. The node registers its state machines once it runs.
         labels = (*given, labels[-1])[:LABELS_MAX]
     return JoinRequest(client, peer, config.spare, labels)
@@ -128,6 +142,7 @@ async def _admission(
     directory: NodeRecord,
     boot_id: bytes,
     credentials: Credentials | None,
+    classes: Classes,
 ) -> Admission | None:
     """Returns the node's admission, or None for an initial member. The first start with ``--join`` waits
     until the cluster admits the node. Later starts only fetch new addresses from the members, and continue
@@ -153,12 +168,20 @@ async def _admission(
     )
     if stored is None:
         await check_ports(config, platform.network)  # Otherwise the cluster gets a member that cannot start.
+
+    def request_for(member: Hello) -> JoinRequest:
+        if stored is None and (
+            member.levels.highest < LEVEL_OF_EFFECTS or member.features & Feature.CHECKS_SEALS
+        ):
+            classes.load_copies()
+        return join_request(config, classes.seals)
+
     try:
         admitted = await ask_to_join(
             platform.network,
             config.join,
             hello,
-            join_request(config),
+            request_for,
             platform.random,
             insist=stored is None,
             credentials=credentials,

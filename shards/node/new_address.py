@@ -65,7 +65,7 @@ async def _ask(parts: Parts, member: Address) -> None:
             resources.platform.network,
             [member],
             hello,
-            join_request(resources.config),
+            lambda member: join_request(resources.config, resources.files.classes.seals),
             resources.platform.random,
             insist=False,
             credentials=resources.files.credentials,

@@ -35,11 +35,11 @@ from quorate.router.links.link import ByteLink
 from quorate.shards.frontends.monitoring.health import serves_other_groups
 from quorate.shards.frontends.monitoring.measured import CertificateNews
 from quorate.shards.logs import log
-from quorate.shards.node.identity import Identity, check_restored_starts_alone, find_identity
+from quorate.shards.node.classes import Classes
+from quorate.shards.node.identity import Identity, check_restored_starts_alone, find_identity, member_state
 from quorate.shards.node.maintenance import follow_files, jobs_of
 from quorate.shards.node.parts import NodeFiles, Parts, Resources, span_maker
 from quorate.shards.node.platform import Platform, SystemClock, SystemPlatform
-from quorate.shards.node.sealing import load_sealed
 from quorate.shards.node.self_description import waits_for
 from quorate.shards.node.servers import Servers, import_servers
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, Syncer
@@ -100,8 +100,9 @@ async def run_node(
     Their messages are one line. Bugs, such as an ``InvariantViolation``, are raised unchanged.
     """
     platform = platform or SystemPlatform()
-    if prepared is None:
-        load_sealed(config.machines, config.reseal)
+    classes = Classes(config.machines, config.reseal) if prepared is None else prepared.classes
+    if not config.data.exists():
+        classes.load()  # A mistake in a module then leaves no directory.
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
     try:
@@ -110,7 +111,7 @@ async def run_node(
             _watching(config) if prepared is None else nullcontext(),
             platform.open_store(config) as storage,
             closing(platform.network.poller()) as poller,
-            _opened_files(config) if prepared is None else nullcontext(prepared) as files,
+            _opened_files(config, classes) if prepared is None else nullcontext(prepared) as files,
         ):
             resources = Resources(
                 config=config, platform=platform, storage=storage, poller=poller, files=files
@@ -134,12 +135,13 @@ def prepared_node(config: NodeConfig) -> Iterator[NodeFiles]:
     """Prepares a standby, which runs the node later, and again after each outage of its database. Raises
     :class:`StartError` now if the node could not start. It reads the node's files and imports its modules
     only here, so that a takeover neither waits for them nor fails because they have changed."""
-    load_sealed(config.machines, config.reseal)
+    classes = Classes(config.machines, config.reseal)
+    classes.load()
     import_servers(config)
     if config.tracing:
         span_maker(config, SystemClock())
     # One watchdog serves all takeovers, so it remembers which call has blocked this process.
-    with _watching(config), _opened_files(config) as files:
+    with _watching(config), _opened_files(config, classes) as files:
         yield files
 
 
@@ -152,8 +154,10 @@ def _watching(config: NodeConfig) -> AbstractContextManager[None]:
 async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) -> None:
     config, platform, storage = resources.config, resources.platform, resources.storage
     check_restored_starts_alone(config, storage.directory, storage.store)
+    state = member_state(storage.store, storage.directory.store_id) if config.machines else None
+    resources.files.classes.prepare(state, [storage.store])
     identity = await _identify(resources)
-    parts = Parts(resources, identity)
+    parts = Parts(resources, identity, is_member=state is not None)
     servers = Servers(parts)
     parts.description.begin(servers.measured)
     async with listening(endpoints_of(config), platform.network) as listeners:
@@ -179,7 +183,14 @@ async def _identify(resources: Resources) -> Identity:
     """Calls :func:`find_identity`. While a node waits to join, it reloads its certificates, since the cluster
     may refuse the current ones."""
     config, credentials = resources.config, resources.files.credentials
-    find = partial(find_identity, config, resources.platform, resources.storage.directory, credentials)
+    find = partial(
+        find_identity,
+        config,
+        resources.platform,
+        resources.storage.directory,
+        credentials,
+        resources.files.classes,
+    )
     if credentials is None or not config.join:
         return await find()
     async with trio.open_nursery() as nursery:
@@ -243,7 +254,7 @@ async def _leave(parts: Parts, servers: Servers, serving: trio.CancelScope) -> N
 
 
 @contextmanager
-def _opened_files(config: NodeConfig) -> Iterator[NodeFiles]:
+def _opened_files(config: NodeConfig, classes: Classes) -> Iterator[NodeFiles]:
     """Loads the TLS credentials and opens the audit log, for a ``with`` block. Raises :class:`StartError`."""
     credentials = credentials_of(config)
     try:
@@ -252,4 +263,4 @@ def _opened_files(config: NodeConfig) -> Iterator[NodeFiles]:
         reason = (error.strerror or str(error)).lower()
         raise StartError(f"--audit {config.audit} cannot be written: {reason}") from error
     with nullcontext() if audit is None else closing(audit):
-        yield NodeFiles(audit, credentials, CertificateNews())
+        yield NodeFiles(audit, credentials, CertificateNews(), classes)

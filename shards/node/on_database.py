@@ -22,14 +22,14 @@ from quorate.router.links.network import Network
 from quorate.shards.frontends.monitoring.database import DatabaseProcess
 from quorate.shards.frontends.standby_relay import StandbyPorts, describe_ports
 from quorate.shards.logs import log
+from quorate.shards.node.classes import Classes
 from quorate.shards.node.node import RunningNode, prepared_node, run_node
+from quorate.shards.node.offline.recovering import read_state
 from quorate.shards.node.parts import NodeFiles
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
-from quorate.shards.node.sealing import last_state, own_seals
 from quorate.shards.node.servers import serve_standby
 from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
-from quorate.shards.replica.system.seals import OwnSeals, objection_to_seals
 from quorate.shards.runtime.process.config import (
     DatabaseConfig,
     DirectoryInUse,
@@ -103,7 +103,7 @@ async def run_on_database(
         host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
         host.after_report += Precedence(roles).check, partial(_report_warnings, roles, files)
         if config.machines:
-            roles.check_cache = partial(_check_seals, own_seals(config.machines, config.reseal))
+            roles.check_cache = partial(_check_classes, files.classes)
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
         async with trio.open_nursery() as nursery:
@@ -123,13 +123,14 @@ def _report_warnings(roles: Roles, files: NodeFiles) -> None:
     roles.ports = Ports.decode(roles.settings.ports)._replace(warnings=warnings).encode()
 
 
-def _check_seals(own: OwnSeals, store: RocksStore) -> None:
-    """Refuses edited state machines before the process stands by, so that a deployment stops while the active
-    process still runs. The node checks them again at each takeover."""
+def _check_classes(classes: Classes, store: RocksStore) -> None:
+    """Below feature level 16, refuses edited state machines before the process stands by, so that a
+    deployment stops while the active process still runs. The node checks them again at each takeover."""
     store.load()
-    state = last_state(store)
-    if state is not None and (objection := objection_to_seals(state, own)):
-        raise Incompatible(objection)
+    try:
+        classes.prepare(read_state(store), [store])
+    except StartError as error:
+        raise Incompatible(str(error)) from error
 
 
 async def _run_roles(roles: Roles) -> None:

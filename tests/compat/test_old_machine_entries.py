@@ -23,7 +23,7 @@ from tests.helpers.local_group import Group
 
 APPLY = """
 import runpy, sys
-from quorate.primitives.types.machine.machine_loading import load
+from quorate.primitives.types.machine.loading import load
 load(sys.argv[1])
 runpy.run_path(sys.argv[2], run_name="__main__")
 """

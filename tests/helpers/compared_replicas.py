@@ -8,8 +8,8 @@ import quorate
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.registry import machines
+from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
-from quorate.primitives.types.machine.machine_loading import register
 from quorate.primitives.wire.codec import encode_value, read_value
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import (

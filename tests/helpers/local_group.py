@@ -27,11 +27,13 @@ from quorate.bench.verify.world.image import scan_rows
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applied, Applier, ApplierLimits
 from quorate.primitives.host.catalog import CatalogMachine, CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.effects.runner import is_call
 from quorate.primitives.host.history import AGE_SLACK_MS
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
 from quorate.primitives.registry import machines
 from quorate.primitives.replicated.machine import Machine
-from quorate.primitives.types.machine.machine_loading import machine_name
+from quorate.primitives.types.machine.loading import machine_name
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import HISTORY_AGE_MS
 from quorate.primitives.wire.records import (
@@ -49,10 +51,12 @@ from quorate.primitives.wire.records import (
     Open,
     Query,
     Read,
+    Record,
     Register,
     SessionOp,
     Type,
     decode_answer,
+    decode_record,
     encode_answer,
     encode_batch,
     encode_close,
@@ -64,6 +68,7 @@ from quorate.primitives.wire.records import (
     encode_marker,
     encode_open,
     encode_register,
+    encode_request,
 )
 from quorate.primitives.wire.together import SEPARATOR
 
@@ -186,7 +191,32 @@ class Group:
 
     def apply(self, *records: bytes) -> list[bytes | None]:
         """Applies one entry. Returns the answers, None for deferred replies. Sessions get those once they are
-        there."""
+        there. From level 16 on, it acts as the leader for users' state machines: it runs their calls first,
+        and their due calls afterwards."""
+        applier = self.applier
+        if not (applier.takes_effects and applier.has_compared) or 0 < self.entry_level < LEVEL_OF_EFFECTS:
+            return self.apply_logged(*records)
+        decoded = [decode_record(data) for data in records]
+        answers = self._lead(decoded) if any(map(is_call, decoded)) else self.apply_logged(*records)
+        applied = self.applied
+        while applier.runner.has_due:
+            self._lead(applier.runner.take_due())
+        self.applied = applied
+        return answers
+
+    def _lead(self, queue: Sequence[Record]) -> list[bytes | None]:
+        answers: list[bytes | None] = []
+        while queue:
+            prepared = self.applier.runner.run(queue, [], self.now_ms, self.applier.unix_ms())
+            logged = [record for records in prepared for record in records]
+            results = iter(self.apply_logged(*map(encode_request, logged)))
+            self.applier.runner.on_applied(logged)
+            answers += [[next(results) for _ in records][-1] for records in prepared]
+            queue = queue[len(prepared) :]
+        return answers
+
+    def apply_logged(self, *records: bytes) -> list[bytes | None]:
+        """Like :meth:`apply`, as a follower: the entry has exactly these records."""
         applied = self.applied = self.applier.apply(encode_entry(self.now_ms, records, self.entry_level))
         for number, slot, sequence, answer in applied.deferred:
             assert (number, slot, sequence) not in self.deferred, "answered twice"

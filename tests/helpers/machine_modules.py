@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.primitives.types.machine.machine_loading import CLASSES, load
+from quorate.primitives.types.machine.loading import CLASSES, load
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 import quorate.blocking
-from quorate.primitives.handles.typed_codec import _rank
 from quorate.primitives.wire.codec import decode_value, encode_value
+from quorate.primitives.wire.typed_codec import _rank
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.language_values import ROWS, STORED

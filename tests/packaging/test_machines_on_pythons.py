@@ -11,7 +11,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.types.machine.machine_loading import load
+from quorate.primitives.types.machine.loading import load
 from quorate.primitives.wire.records import decode_entry, decode_record
 from tests.compat.apply_entries import Replica
 from tests.helpers import ledger
@@ -25,7 +25,7 @@ from tests.helpers.pythons import CLIENT_PYTHONS, PYTHONS, with_dependencies
 pytestmark = pytest.mark.long("pythons")
 APPLY = """
 import runpy, sys
-from quorate.primitives.types.machine.machine_loading import load
+from quorate.primitives.types.machine.loading import load
 load(sys.argv[1])
 runpy.run_module("tests.compat.apply_entries", run_name="__main__")
 """

@@ -16,7 +16,7 @@ from quorate.primitives import registry
 from quorate.primitives.errors import CommandRefused, UpgradeNeeded
 from quorate.primitives.handles.steps import step
 from quorate.primitives.replicated.machine import Machine
-from quorate.primitives.types.machine.machine_loading import register
+from quorate.primitives.types.machine.loading import register
 from quorate.primitives.wire.ids import SLOTS
 from quorate.router.session.former_moves import MOVED_KEPT_MAX
 from quorate.router.slots import slot_of_name

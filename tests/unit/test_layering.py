@@ -97,9 +97,16 @@ PURE: Final[dict[str, frozenset[str]]] = {
 only type checkers see it: sources of randomness are injected."""
 
 CLIENT_SIDE: Final = ("primitives/handles/*", "primitives/types/*/handle*.py")
-REPLICATED: Final = ("primitives/replicated/*", "primitives/host/*", "primitives/types/*/machine*.py")
+REPLICATED: Final = (
+    "primitives/replicated/*",
+    "primitives/host/*",
+    "primitives/types/*/machine*.py",
+    "primitives/types/machine/[!h_]*",
+)
 SHARED: Final = ("primitives/wire/*", "primitives/types/*/wire.py", "primitives/types*/__init__.py")
 """The three sides of ``primitives``."""
+LEGACY: Final = "primitives/types/machine/legacy/"
+"""The code for users' state machines below feature level 16. Other folders import only its ``entry.py``."""
 
 
 class Import(NamedTuple):
@@ -305,6 +312,12 @@ def test_replicated_code_imports_neither_handles_nor_anyio(project: dict[str, st
 def test_a_crossing_between_the_sides_is_found(path: str, source: str) -> None:
     others = ("primitives/types/a/handle.py", "primitives/handles/many.py", "primitives/replicated/line.py")
     assert len(crossings({**dict.fromkeys(others, ""), path: source})) == 1
+
+
+def test_the_code_of_old_levels_has_one_entry_point(project: dict[str, str]) -> None:
+    outside = [found for found in imports(project) if not found.path.startswith(LEGACY)]
+    targets = {file_of(found.module, project) or "" for found in outside}
+    assert {path for path in targets if path.startswith(LEGACY)} == {f"{LEGACY}entry.py"}
 
 
 def test_sources_use_no_former_path(project: dict[str, str]) -> None:

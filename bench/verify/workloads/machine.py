@@ -5,8 +5,8 @@ from __future__ import annotations
 from quorate.bench.verify.workloads.histories import History, check_increments, complete
 from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.types.machine.machine_base import StateMachine, StateTable, command, query
-from quorate.primitives.types.machine.machine_loading import register
+from quorate.primitives.types.machine.base import StateMachine, StateTable, command, query
+from quorate.primitives.types.machine.loading import register
 from quorate.router.client.openers import Openers
 
 

@@ -17,7 +17,7 @@ See [Balance](docs/run/change.md#balance).
 
 ```console
 $ quorate cluster upgrade
-level 15
+level 16
 $ quorate cluster timing
 election timeout 500ms, heartbeat 100ms, shortest session timeout 500ms
 $ quorate cluster leader-zone
@@ -37,6 +37,8 @@ from __future__ import annotations
 
 from typing import Final
 
+import trio
+
 from quorate.ops.cli.arguments import Flag
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer
 from quorate.ops.cli.exits import notice
@@ -49,8 +51,11 @@ from quorate.ops.commands.cluster.leaderships import move_leaderships
 from quorate.ops.commands.cluster.waits import changing, reading
 from quorate.primitives.levels import LEVEL
 from quorate.router.client.client import Client
-from quorate.router.wire.answers import BalancePlan, Cluster
+from quorate.router.wire.answers import BalancePlan, Cluster, NodeObservation
 from quorate.shards.engine.health.copying import about_room
+from quorate.shards.replica.system.node_labels import machines_in
+
+_POLL_S: Final = 0.1
 
 app: Final = App("cluster", help="Cluster-wide settings: feature level, replicas, timing, leader zone.")
 app.command(replicas)
@@ -64,13 +69,30 @@ async def upgrade(*, common: CommonOptions = DEFAULTS) -> int:
 
     After that, no node can go back to the previous release. Exit code 1: a node is down, or still runs the
     previous release. The command then names it, and changes nothing.
+
+    If the nodes have state machines of your own, the command waits until no node can run their earlier calls
+    again. You may then edit the classes.
     """
     async with changing(common) as client:
         before: Cluster = await administer(client, "cluster")  # Calls wait during a journal's conversion.
         answer = await administer(client, "upgrade", LEVEL)
+        await _wait_for_new_logs(client, before)
     if "database" in before and before["database"].get("journal_format") == 1:
         notice("the active process now converts the journal; `quorate status` warns until that has succeeded")
     return await write_result(common.write, Answer(answer, f"level {answer['level']}"))
+
+
+async def _wait_for_new_logs(client: Client, cluster: Cluster) -> None:
+    """Waits until the connected nodes that have users' state machines have cut their older log entries."""
+    nodes = [
+        one for one in cluster["nodes"] if one["connected"] and machines_in(tuple(one["labels"].items()))
+    ]
+    for node in nodes:
+        while True:
+            answer: NodeObservation = await administer(client, "observe", node["node"], "", 0)
+            if answer["status"]["level"] == LEVEL and not answer["status"].get("old_logs"):
+                break
+            await trio.sleep(_POLL_S)
 
 
 async def rebalance(

@@ -29,12 +29,11 @@ from quorate.primitives.errors import MachineMissing
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP
 from quorate.router.lineage import successor_id
+from quorate.shards.node.classes import Classes
 from quorate.shards.node.offline.recovering import Remains, Survivor, read_state, sole_admission
-from quorate.shards.node.sealing import own_seals
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.replica.system.hosts import host_of_node
-from quorate.shards.replica.system.seals import OwnSeals
-from quorate.shards.runtime.process.config import StartError, load_machines
+from quorate.shards.runtime.process.config import StartError
 from quorate.shards.runtime.process.machine_watchdog import watching_machines
 from quorate.shards.runtime.process.siblings import record_recovered_cluster
 from quorate.shards.storage.store.directory import (
@@ -124,12 +123,11 @@ def recover(
     if machine:
         sys.path.insert(0, os.getcwd())  # Machines are found where `python` would find them.
     try:
-        load_machines(machine)
-        seals = own_seals(machine, reseal)
+        classes = Classes(machine, reseal)
         with watching_machines(stop_machine, handles_signals=False) if machine else nullcontext():
             if isinstance(place, Path):
-                return _recover_directory(place, also, seals, yes=yes, lock_wait_s=lock_wait)
-            return _recover_database(*place, seals, yes=yes, lock_wait_s=lock_wait)
+                return _recover_directory(place, also, classes, yes=yes, lock_wait_s=lock_wait)
+            return _recover_database(*place, classes, yes=yes, lock_wait_s=lock_wait)
     except StartError as error:
         raise Failure(str(error)) from None
     except MachineMissing as error:
@@ -137,11 +135,11 @@ def recover(
 
 
 def _recover_directory(
-    data: Path, also: Sequence[Path], seals: OwnSeals, *, yes: bool, lock_wait_s: float | None
+    data: Path, also: Sequence[Path], classes: Classes, *, yes: bool, lock_wait_s: float | None
 ) -> int:
     try:
         with ExitStack() as opened:
-            host = _Host(data, opened, seals)
+            host = _Host(data, opened, classes)
             host.open_others(also)
             try:
                 is_recovered = _recover(host, yes=yes, lock_wait_s=lock_wait_s)
@@ -166,10 +164,10 @@ def _recover_directory(
 class _Host:
     """The open stores of the surviving host, and those that --also names."""
 
-    def __init__(self, data: Path, opened: ExitStack, seals: OwnSeals) -> None:
+    def __init__(self, data: Path, opened: ExitStack, classes: Classes) -> None:
         self.data: Final = data
         self._opened: Final = opened
-        self._seals: Final = seals
+        self._classes: Final = classes
         paths = _further(data)
         # Without further stores nothing could replace the first one, so its own error is the answer.
         self.first = self._if_whole(data) if paths else opened.enter_context(_opened(data))
@@ -226,7 +224,7 @@ class _Host:
         stores = {path: store for path, (_, store) in self.others.items()}
         directory, store = self.first or self.others[next(iter(self.further))]
         return Survivor(
-            store, directory.store_id, partial(time.sleep, _PAUSE_S), stores, self.name, seals=self._seals
+            store, directory.store_id, partial(time.sleep, _PAUSE_S), stores, self.name, classes=self._classes
         )
 
     def replace_first(self) -> _Open:
@@ -269,13 +267,15 @@ def _further(*directories: Path) -> list[Path]:
     return [path for data in directories for path in further_with_data(data)]
 
 
-def _recover_database(url: str, schema: str, seals: OwnSeals, *, yes: bool, lock_wait_s: float | None) -> int:
+def _recover_database(
+    url: str, schema: str, classes: Classes, *, yes: bool, lock_wait_s: float | None
+) -> int:
     from quorate.ops.backups import databases
 
     def is_confirmed() -> bool:
         return yes or _confirmed("Go on without the later writes?")
 
-    if not databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s, seals=seals):
+    if not databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s, classes=classes):
         notice("nothing was changed")
         return FAILED
     notice(f"the cluster in the schema {schema} is recovered; start its processes, and restart any that wait")

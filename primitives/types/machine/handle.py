@@ -12,21 +12,14 @@ from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
+from quorate.primitives.types.machine.base import StateMachine as StateMachine
+from quorate.primitives.types.machine.base import StateTable as StateTable
+from quorate.primitives.types.machine.base import command as command
+from quorate.primitives.types.machine.base import query as query
+from quorate.primitives.types.machine.loading import machine_name
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
-from quorate.primitives.types.machine.machine_base import StateMachine as StateMachine
-from quorate.primitives.types.machine.machine_base import StateTable as StateTable
-from quorate.primitives.types.machine.machine_base import command as command
-from quorate.primitives.types.machine.machine_base import query as query
-from quorate.primitives.types.machine.machine_loading import machine_name
-from quorate.primitives.wire.codec import (
-    Key,
-    Value,
-    as_builtins,
-    encode_key,
-    encode_value,
-    read_key,
-    read_value,
-)
+from quorate.primitives.types.machine.values import encode_arguments
+from quorate.primitives.wire.codec import Key, Value, encode_key, read_key, read_value
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
@@ -57,14 +50,6 @@ def check_id(id: object) -> int:
     if not 0 <= id <= INT_MAX:
         raise ValueError(f"id is from 0 to {INT_MAX}, not {id}")
     return id
-
-
-def _encode(arguments: tuple[Value, ...]) -> bytes:
-    try:
-        return encode_value(list(arguments))
-    except TypeError:
-        pass
-    return encode_value(as_builtins(list(arguments)))
 
 
 class Machine(WatchedHandle):
@@ -117,9 +102,10 @@ class Machine(WatchedHandle):
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
 
     async def call(self, command: str, *arguments: Value) -> Any:
-        """Runs the command with this name, and returns its result."""
+        """Runs the command with this name, and returns its result. An argument such as a dataclass, a
+        pydantic model, a ``UUID`` or a ``Decimal`` arrives in the plain form that a typed map stores."""
         args: list[Any] = [self._class, self._version, command]
-        answer = await self._port.command(self._ref, Op.CALL, args, _encode(arguments))
+        answer = await self._port.command(self._ref, Op.CALL, args, encode_arguments(arguments))
         return read_value(answer.result)
 
     async def ask(
@@ -129,7 +115,7 @@ class Machine(WatchedHandle):
         UpgradeNeeded if the machine runs an older version than ``kind``, and that class says ``version=``.
         With ``auto_upgrade``, it upgrades the machine instead, which needs the right to write."""
         args: list[Any] = [self._class, self._version, query]
-        body = _encode(arguments)
+        body = encode_arguments(arguments)
         try:
             answer = await self._port.query(self._ref, QueryOp.ASK, args, body, read=read or self._read)
         except UpgradeNeeded:

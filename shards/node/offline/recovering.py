@@ -22,6 +22,7 @@ from quorate.primitives.host.applier import INCARNATION_SHIFT, Applier
 from quorate.primitives.host.catalog import REMAINS
 from quorate.primitives.host.layout import HostTable, host_prefix, table_prefix
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.replicated import versions as kv_versions
 from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
 from quorate.primitives.types.etcd.machine import EtcdMachine
@@ -36,6 +37,7 @@ from quorate.raftgroup.types import NOBODY, Entry, EntryKind, HardState, Index, 
 from quorate.router.session.settings import shortest_timeout_ms
 from quorate.router.shardmap import NodeInfo
 from quorate.shards import logs
+from quorate.shards.node.classes import Classes
 from quorate.shards.node.offline.key_leases import longest_ttl_ms, revoke_short
 from quorate.shards.node.offline.ownership import keep_only, slots_after
 from quorate.shards.node.offline.reservations import committed_in, settle
@@ -52,11 +54,10 @@ from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import machines_of
 from quorate.shards.replica.system.records import node_record, recover_record, setting_record, state_query
-from quorate.shards.replica.system.seals import NO_SEALS, OwnSeals, objection_to_seals, records_keeping_seals
+from quorate.shards.replica.system.seals import NO_SEALS, records_keeping_seals
 from quorate.shards.replica.system.state import ClusterState, Setting
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.membership import Admission, encode_admission
-from quorate.shards.runtime.process.config import StartError
 
 _READ_BYTES: Final = 1 << 20
 _FLUSH_BYTES: Final = 8 << 20
@@ -187,13 +188,13 @@ class Survivor:
         others: Mapping[str, Store] = MappingProxyType({}),
         name: str = "",
         *,
-        seals: OwnSeals = NO_SEALS,
+        classes: Classes | None = None,
     ) -> None:
         """Reads the stores, and changes nothing. ``pause`` is called before a write that the busy store has
         refused is retried. ``others``: stores of other nodes by name, which are only read. ``name``: the
         node's name. With it, ``store`` may be a new one that replaces a damaged store. Raises
         :class:`StoreDamaged` if a node does not know its cluster, or belongs to another one, and
-        ``StartError`` if ``seals`` shows that a deployed state machine was edited."""
+        ``StartError`` if the logs need ``classes`` as they were before an edit."""
         self._store: Final = store
         self._pause: Final = pause
         self._stores: Final = {"": store, **others}
@@ -223,9 +224,9 @@ class Survivor:
         ]
         if state is None or not mine:
             raise StoreDamaged("the cluster has removed this node: begin with another one")
-        if objection := objection_to_seals(state, seals):
-            raise StartError(objection)
-        self._seals: Final = seals
+        if classes is not None:
+            classes.prepare(state, self._stores.values())
+        self._seals: Final = NO_SEALS if classes is None else classes.seals
         self.state: Final[ClusterState] = state
         self.node: Final = mine[0].id
         self.info: Final = mine[0]._replace(name=name or mine[0].name, store_id=store_id)
@@ -468,6 +469,8 @@ class Survivor:
         if records:
             applier.apply(encode_entry(applier.log_time_ms, records))
         else:
+            # The recovery raises the cluster's level, so no older entry can follow.
+            applier.apply(encode_entry(applier.log_time_ms, [], LEVEL))
             self._committed.update(committed_in(applier))
             if applier.reserved or applier.two_phase.pauses.is_paused:
                 self._unsettled.add(group)

@@ -1,5 +1,5 @@
-"""Applies a replica's committed entries, answers the requests that wait for them, writes the new state, and
-cuts the entries that the written state covers from the log.
+"""Applies a replica's committed entries, answers the requests that wait for them, and writes the new
+state.
 
 State is written some time after it was applied (see ``shards/engine/flushes.py``), together with the applied
 index. After a crash the entries from there on are applied again.
@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.host.applier import Applied, Applier, has_sessions, stored_revision
+from quorate.primitives.host.applier import Applied, Applier, has_sessions, stored_level, stored_revision
 from quorate.primitives.host.budget import WorkBudget
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.requests import level_of_record
@@ -32,14 +32,13 @@ from quorate.primitives.wire.records import (
     wants_flush,
 )
 from quorate.raftgroup.membership import BadMembership, decode_membership
-from quorate.raftgroup.types import Entry, EntryKind, Index, LogReader, Membership, Term
+from quorate.raftgroup.types import Entry, EntryKind, Index, Membership, Term
 from quorate.shards.replica.group.conflicts import Conflicts
 from quorate.shards.replica.group.hashing import HashJob
 from quorate.shards.replica.group.leases import LeaderLeases
 from quorate.shards.replica.group.proposals import Waiters
 from quorate.shards.replica.group.undelivered import Undelivered
 from quorate.shards.replica.interfaces.requests import Origin
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import (
     Batch,
     StateWrites,
@@ -49,11 +48,6 @@ from quorate.shards.replica.interfaces.store import (
 )
 from quorate.shards.replica.messages.outbox import Outbox
 
-CUT_MIN: Final = 64
-"""The log is cut only if this removes more than this many entries, or more than ``log_tail_entries`` if that
-is smaller. A log with too many bytes is cut in any case."""
-SIZES_MAX: Final = 4096
-"""The most flushes for which :class:`LogCut` remembers the size of the log."""
 ENTRY_COST: Final = 64
 """The least cost of applying an entry, counted as bytes of commands."""
 ENTRY_COST_MAX: Final = 8192
@@ -84,6 +78,7 @@ class Applying:
         "_epoch",
         "_events",
         "_flushed",
+        "_flushed_level",
         "_group",
         "_hash_due",
         "_hash_jobs",
@@ -162,6 +157,7 @@ class Applying:
         self._flushed: Index = stored.applied
         """The last entry whose effects were put into a batch for the store. Invariant:
         ``_flushed <= applied``, and the log is never cut beyond ``_flushed``."""
+        self._flushed_level: int | None = None
         self._to_apply: list[Entry] = []
         self.taken_cost = 0
         """The estimated work, in bytes, of applying all entries that were queued since the queue was last
@@ -222,6 +218,18 @@ class Applying:
         if self._revision is None:
             self._revision = stored_revision(self._store.state(self._group, self._epoch))
         return self._revision
+
+    @property
+    def flushed_level(self) -> int:
+        """The highest feature level that an entry has carried into the stored state."""
+        if self._flushed_level is None:
+            self._flushed_level = stored_level(self._store.state(self._group, self._epoch))
+        return self._flushed_level
+
+    @property
+    def level(self) -> int:
+        """The highest feature level that an applied entry has carried. Reading it loads no state."""
+        return self.flushed_level if self.opened is None else self.opened.level
 
     def summary(self) -> tuple[int, int, int]:
         """Returns (the group's revision, its number of sessions, the bytes of its state that are in memory).
@@ -402,6 +410,7 @@ class Applying:
             if len(answers) != len(records):
                 raise InvariantViolation(f"{len(answers)} answers to {len(records)} records")
             proposed.committed_us = self._committed_us
+            self.applier.runner.on_applied(records)
             outbox.counts.applied(self._group, proposed, answers)
             if undelivered.cut_off:
                 requests = zip(records, origins, answers, strict=True)
@@ -509,6 +518,7 @@ class Applying:
         changed, and only the index and the membership are written."""
         if self.opened is not None:
             self.opened.flush(StateSink(batch, self._group, self._epoch))
+            self._flushed_level = self.opened.level
         batch.applied(self._group, self.applied, membership)
         self._flushed = self.applied
         self._wants_flush = False
@@ -592,62 +602,3 @@ class StateSink:
     def drop(self, first: bytes, last: bytes) -> None:
         """Removes the rows from ``first`` to ``last``, both included. Rows set after this stay."""
         self._batch.drop_rows(self._group, self._epoch, first, last)
-
-
-class LogCut:
-    """Compacts one group's log: deletes the entries whose effects are in the stored state, except for a
-    bounded tail.
-
-    The tail lets a follower that lags or was briefly away catch up without a snapshot. A leader keeps more
-    than the tail, up to ``log_held_bytes``, while a connected follower still needs the entries. That includes
-    the entries after a snapshot that is being sent; otherwise the follower would need another snapshot at
-    once.
-    """
-
-    __slots__ = ("_applying", "_group", "_log", "_sizes")
-
-    def __init__(self, group: GroupId, log: LogReader, applying: Applying) -> None:
-        self._group: Final = group
-        self._log: Final = log
-        self._applying: Final = applying
-        self._sizes: list[tuple[Index, int]] = []
-        """For each flush of the state: the applied index, and the total bytes of entries applied by then."""
-
-    def cut(self, batch: Batch, settings: EngineSettings, needed: Index | None) -> None:
-        """Adds the deletion of old log entries to ``batch``, if the flushed state already contains their
-        changes. That flush may be in the same batch.
-
-        On a leader, ``needed`` is the last index that all connected followers have, or will have from a
-        snapshot. Later entries are kept, up to ``settings.log_held_bytes``. On a follower, ``needed`` is
-        None.
-        """
-        written, total = self._applying.flushed_index, self._applying.flushed_bytes
-        sizes = self._sizes
-        if (not sizes or sizes[-1][0] != written) and len(sizes) < SIZES_MAX:
-            sizes.append((written, total))
-        index = max(written - settings.log_tail_entries, self._index_at(total - settings.log_tail_bytes))
-        first = self._log.first_index()
-        # A whole log would bring a new replica its data without a snapshot, and so without a claim.
-        is_whole = first == 1 and total > settings.unclaimed_bytes
-        if is_whole:
-            index = max(index, min(written, CUT_MIN))
-        if needed is not None and needed < index:
-            index = max(needed, self._index_at(total - settings.log_held_bytes))
-        # A log with this many bytes is cut even if it has few entries.
-        is_large = is_whole or self._index_at(total - 2 * settings.log_tail_bytes) >= first
-        if index < first + (0 if is_large else min(CUT_MIN, settings.log_tail_entries)):
-            return
-        while len(sizes) > 1 and sizes[1][0] <= index:
-            del sizes[0]
-        batch.cut_log(self._group, Index(index), self._log.term(Index(index)))
-
-    def _index_at(self, total: int) -> int:
-        """Converts a position in the log from bytes to an index. ``total`` counts the bytes of entries
-        applied since this replica started. Returns the applied index of the last flush at or before that
-        position; 0 if no such flush is known."""
-        latest = 0
-        for index, applied_bytes in self._sizes:
-            if applied_bytes > total:
-                break
-            latest = index
-        return latest

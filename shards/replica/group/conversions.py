@@ -1,4 +1,5 @@
-"""The leader tries each conversion of a user's state machine before it logs the command that triggers it.
+"""Below feature level 16, the leader tries each conversion of a user's state machine before it logs the
+command that triggers it.
 
 A logged command that takes too much CPU time stops its state machine for good, since only some replicas may
 have finished it. One slow conversion would do that to every state machine of its class. A refusal loses
@@ -11,9 +12,9 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.types.machine.loading import CLASSES
 from quorate.primitives.types.machine.machine import Op
-from quorate.primitives.types.machine.machine_loading import CLASSES
-from quorate.primitives.types.machine.machine_versions import is_declared
+from quorate.primitives.types.machine.versions import is_declared
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command, CommandBatch

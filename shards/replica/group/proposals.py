@@ -237,7 +237,7 @@ class Proposals:
     """A leader's bounded queue of records that wait to enter the log. Several records are packed into each
     log entry."""
 
-    __slots__ = ("_arrivals", "_bytes", "_dated", "_keeps_order", "_queue", "is_holding")
+    __slots__ = ("_arrivals", "_bytes", "_dated", "_keeps_order", "_queue", "is_holding", "waiting")
 
     def __init__(self) -> None:
         self._queue: list[Proposal] = []
@@ -251,6 +251,9 @@ class Proposals:
         """Whether small records are forbidden to overtake large ones until the queue is empty."""
         self.is_holding = False
         """Whether large records are kept in the queue until fewer bytes of the log are uncommitted."""
+        self.waiting = 0
+        """How many records at the queue's end must stay there, because the first of them is a call of a
+        user's state machine that has not run yet."""
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -278,9 +281,13 @@ class Proposals:
 
     def replace(self, prepared: list[Proposal]) -> None:
         """Replaces the queued records with ``prepared``, which has a rewritten version of each, in the same
-        order."""
+        order. It may have further records between them."""
         self._queue = prepared
         self._bytes = sum(len(data) for data, _, _ in prepared)
+
+    def keep_order(self) -> None:
+        """Makes the queue strictly first in, first out until it is empty."""
+        self._keeps_order = True
 
     def withdraw(self, has_ended: Callable[[Origin], bool]) -> None:
         """Makes the queue strictly first in, first out until it is empty, if it has a record from a closed
@@ -311,7 +318,7 @@ class Proposals:
             if self._must_hold_large(replica):
                 self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
             self._note_arrivals(now_us)
-        while queue:
+        while len(queue) > self.waiting:
             if self._bytes >= LARGE_BYTES and self._must_hold_large(replica):
                 if not self._dated:
                     self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
@@ -325,7 +332,7 @@ class Proposals:
                     commands = ENTRY_COMMANDS_MAX
                 commands += len(record.bodies) if type(record) is CommandBatch else 1
                 is_full = commands > ENTRY_COMMANDS_MAX or size + len(data) > ENTRY_BYTES_MAX
-                if count and is_full and not is_tied:
+                if (count and is_full and not is_tied) or count == len(queue) - self.waiting:
                     break
                 # The leader's own commands return an expiring session's elements to their queues. They must
                 # share an entry with the following record, which ends that session.
@@ -349,7 +356,10 @@ class Proposals:
             self._bytes -= size
             arrived_us = self._take_arrival(count) if self._dated else now_us
             waiters.add(index, ProposedEntry(replica.term, records, origins, arrived_us, now_us))
-        self._keeps_order = False
+        if queue:
+            self._note_arrivals(now_us)
+        else:
+            self._keeps_order = False
 
     def _must_hold_large(self, replica: Ordering) -> bool:
         """Whether large records must stay in the queue for now, because many bytes of the log are
@@ -422,7 +432,7 @@ class Proposals:
         origins = [origin for _, _, origin in self._queue]
         self._queue.clear()
         self._arrivals.clear()
-        self._bytes = self._dated = 0
+        self._bytes = self._dated = self.waiting = 0
         self._keeps_order = self.is_holding = False
         return origins
 

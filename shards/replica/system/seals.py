@@ -1,7 +1,7 @@
-"""Keeps a node from running an edited version of a user's state machine.
+"""Keeps a node from running an edited version of a user's state machine, below feature level 16.
 
 Group 0 has a setting such as ``seal:Orders:1`` for each deployed version, so backups and PostgreSQL have it
-too. Its value is the seal from ``machine_seals.py``, which is empty for a class without ``version=``.
+too. Its value is the seal from ``legacy/seals.py``, which is empty for a class without ``version=``.
 
 Leaders accept a call only if every member's label names its version. A node adds a version with ``version=``
 to its label only if the stored seal is its own, or in the record that stores its own. So a version that is in
@@ -13,6 +13,9 @@ so the member that admits it checks first. A seal that is stored later takes its
 
 A node that was away when a version was sealed may apply calls before it has caught up with group 0. So
 leaders refuse that version until the node has registered it. A lost node counts while it has replicas.
+
+From level 16 on, no seal is stored. The old ones bind only a node that may still apply older entries; see
+``shards/node/classes.py``.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ import json
 from dataclasses import dataclass
 from typing import Final
 
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.shards.replica.system.node_labels import JOINING_SEALS, machines_in, machines_of_all
 from quorate.shards.replica.system.records import setting_record
@@ -80,7 +84,7 @@ def members_lacking(state: ClusterState, name: str, version: int) -> list[Member
     one that a member names."""
     named = {node: machines_in(one.labels).get(name, frozenset()) for node, one in state.members.items()}
     version = version or min((one for versions in named.values() for one in versions), default=0)
-    is_sealed = bool(state.settings.get(f"{Setting.SEAL}{name}:{version}"))
+    is_sealed = state.level < LEVEL_OF_EFFECTS and bool(state.settings.get(f"{Setting.SEAL}{name}:{version}"))
     return [
         member
         for node, member in state.members.items()
@@ -149,7 +153,7 @@ def objection_to_lacking(state: ClusterState, machines: dict[str, frozenset[int]
     members = [one for one in state.members.values() if JOINING_SEALS not in dict(one.labels)]
     for name, versions in machines_of_all(members).items():
         for version in sorted(versions - machines.get(name, frozenset())):
-            if state.settings.get(f"{Setting.SEAL}{name}:{version}"):
+            if state.level >= LEVEL_OF_EFFECTS or state.settings.get(f"{Setting.SEAL}{name}:{version}"):
                 return (
                     f"version {version} of {name} is deployed, but this node lacks it: start it with "
                     "--machine and the module that the other nodes have"

@@ -52,6 +52,8 @@ class Feature:
     """It has no connection to the receiver. If both nodes say so, this probe becomes their connection."""
     MISSES_PEER: Final = 8
     """It lacks a connection to one of the peers that the receiver may wait for; see ``awaited.py``."""
+    CHECKS_SEALS: Final = 16
+    """Its cluster is below feature level 16, so a joining node must send the seals of its state machines."""
 
 
 class Hello(NamedTuple):

@@ -47,6 +47,8 @@ PAUSE_S_MAX: Final = 1.0
 RETRY_S: Final = 0.1
 _OLDER_RELEASE: Final = "unknown purpose"
 """In the refusal of a release that cannot admit nodes."""
+Request = Callable[[Hello], JoinRequest]
+"""Builds the request for the member that has sent this greeting. May raise :class:`StartError`."""
 Met = Callable[[Hello, Address], object]
 
 
@@ -54,7 +56,7 @@ async def ask_to_join(
     network: Network,
     members: Sequence[Address],
     hello: Hello,
-    request: JoinRequest,
+    request: Request,
     random: Random,
     *,
     insist: bool,
@@ -88,7 +90,7 @@ async def _ask(
     network: Network,
     address: Address,
     hello: Hello,
-    request: JoinRequest,
+    request: Request,
     *,
     credentials: Credentials | None,
     met: Met,
@@ -116,7 +118,7 @@ async def _ask(
 
 
 async def _converse(
-    link: SocketLink, hello: Hello, request: JoinRequest, met: Callable[[Hello], object]
+    link: SocketLink, hello: Hello, request: Request, met: Callable[[Hello], object]
 ) -> Admission | Refusal:
     frames = Frames(link)
     try:
@@ -128,13 +130,15 @@ async def _converse(
             if (objection := objection_to_asking(hello, theirs)) is not None:
                 return objection
             frames.allow(FOUNDING_BYTES_MAX)
-            link.send(frame(PeerFrameKind.JOIN, encode_request(request)))
+            link.send(frame(PeerFrameKind.JOIN, encode_request(request(theirs))))
             kind, payload = await frames.next()
             if kind == PeerFrameKind.ADMITTED:
                 return decode_admission(payload)
         if kind != PeerFrameKind.REFUSED:
             raise ProtocolError(f"a frame of kind {kind} as the reply to a node that wants to join")
         refusal = decode_refused(payload)
+    except StartError as error:
+        return Refusal(RefusalCode.STOP, str(error))
     except LinkLost as error:
         return Refusal(RefusalCode.DISCONNECT, str(error))
     except ProtocolError as error:

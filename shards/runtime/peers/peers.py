@@ -12,7 +12,7 @@ from typing import Final, Protocol
 import trio
 
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.levels import LEVEL_OF_ACCESS
+from quorate.primitives.levels import LEVEL_OF_ACCESS, LEVEL_OF_EFFECTS
 from quorate.primitives.wire.codec import unpack
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
@@ -32,6 +32,7 @@ from quorate.shards.runtime.peers.handshake import (
     Feature,
     Hello,
     PeerRefused,
+    Purpose,
     Refusal,
     RefusalCode,
 )
@@ -169,6 +170,7 @@ class Peers:
     def hello(self, purpose: int, expected: str) -> Hello:
         cluster_id, state = self._cluster_id, self._engine.cluster
         is_open = state is None or not state.access.is_on
+        is_old = purpose == Purpose.JOIN and state is not None and state.level < LEVEL_OF_EFFECTS
         return Hello(
             PEER_VERSION,
             purpose,
@@ -179,7 +181,9 @@ class Peers:
             cluster_id=cluster_id,
             levels=OWN_LEVELS,
             node=self._node if cluster_id else 0,
-            features=Feature.PACING | (Feature.OPEN if is_open else 0),
+            features=Feature.PACING
+            | (Feature.OPEN if is_open else 0)
+            | (Feature.CHECKS_SEALS if is_old else 0),
         )
 
     @property

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal
 
 from quorate.primitives.errors import MachineMissing, QuorateError
 from quorate.primitives.public import publish
-from quorate.primitives.types.machine.machine_loading import BadMachine, load
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
@@ -161,15 +160,6 @@ class DatabaseConfig:
     """Whether the operator has declared that failovers of the database lose nothing."""
     cache: Path | None
     """None: a temporary directory."""
-
-
-def load_machines(modules: Iterable[str]) -> None:
-    """Loads users' state machines. Raises :class:`StartError`."""
-    for module in modules:
-        try:
-            load(module)
-        except BadMachine as error:
-            raise StartError(f"--machine {module}: {error}") from error
 
 
 def credentials_of(config: NodeConfig) -> Credentials | None:

@@ -1,17 +1,24 @@
 """Limits the CPU time of users' state machines, and names the calls that it cannot interrupt.
 
-A call checks its time at each counted step and table access. On the main thread, a signal checks it as well,
-which also reaches libraries and regular expressions. A call's time is the time in which it uses the CPU or
-waits for it: other clients' leases run out just as fast on a node with a fraction of a core. A pause of the
-process does not count, and each call gets a minimum of CPU time, however long that takes.
+A call checks its time at each table access. On the main thread, a signal checks it as well, which also
+reaches loops, libraries and regular expressions. A call's time is the time in which it uses the CPU or waits
+for it: other clients' leases run out just as fast on a node with a fraction of a core. A pause of the process
+does not count, and each call gets a minimum of CPU time.
 
-A thread logs a call that still goes on. But C code may keep the interpreter's lock, and then only
+That misses a call that sleeps or waits for a socket, and a loop outside the main thread. So a thread ends a
+query, or a call that only the leader runs, once it is *overdue*.
+
+A slow call may cost its leader the group, and then its answer never commits. The client resends the call, and
+each leader would be deposed in turn. So a node remembers its slow calls, and refuses their resends.
+
+The thread also logs a call that still runs. But C code may keep the interpreter's lock, and then only
 ``faulthandler`` can write. It prints nothing but stacks, so each call runs below a line of code whose file
 name says how to stop the state machine.
 """
 
 from __future__ import annotations
 
+import ctypes
 import faulthandler
 import math
 import shlex
@@ -20,15 +27,23 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from time import monotonic, thread_time
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.replicated.interruption import RUNNING, WATCHDOG, Call, Interrupted
-from quorate.primitives.types.machine.machine_constants import Turns
+from quorate.primitives.replicated.interruption import RUNNING, WATCHDOG, Call, Interrupted, Watchdog
+from quorate.primitives.types.machine.constants import Turns
 from quorate.shards.logs import log
 
+LEADER_CALL_S: Final = 0.55
+"""CPU time of a call that only the leader runs. Followers begin an election after 0.5 to 1 s."""
+LEADER_CALL_MIN_S: Final = 0.1
+"""CPU time of such a call while its class has a debt of ``DEBT_S``, from a burst of interrupted calls."""
+OVERDUE_FACTOR: Final = 4
+"""Such a call is overdue after this many times its CPU time."""
+DEPOSING_S: Final = 0.25
+"""A call that takes this long may contribute to an election. A node runs it twice at most."""
 CALL_S: Final = 2.0
-"""Time of one call."""
+"""Time of a query, or of a call below feature level 16."""
 SLOW_S: Final = 0.5
 """A longer call is slow, and adds to the debt of its class. A command always gets this much CPU time."""
 DEBT_S: Final = 3.0
@@ -45,8 +60,9 @@ _TICK_S: Final = 0.025
 """CPU time between two signals."""
 _PAUSE_S: Final = 0.75
 """A longer wait within one tick is a pause, and no shortage of CPU time."""
-_LOOKS: Final = 5
-"""The thread sees a call this often before it logs it. A pause of the process counts only once."""
+_POLL_S: Final = 0.1
+"""The thread measures a call by how often it sees it. So a pause of the process counts only once."""
+_DUMP_AGAIN_S: Final = 25.0
 _STDERR: Final = 2
 _CALLING: Final = compile("function()", "", "eval")
 _TURN: Final = threading.RLock()
@@ -58,7 +74,7 @@ def watching_machines(stopped: Iterable[str], *, handles_signals: bool) -> Itera
     ``--stop-machine``. ``handles_signals``: no signal raises an exception in this process."""
     Turns.lock = _TURN
     watchdog, ended = _Watchdog(stopped, handles_signals), threading.Event()
-    thread = threading.Thread(target=watchdog.log_stuck, args=(ended,), name="quorate watchdog", daemon=True)
+    thread = threading.Thread(target=watchdog.poll, args=(ended,), name="quorate watchdog", daemon=True)
     thread.start()
     token = WATCHDOG.set(watchdog)
     try:
@@ -67,6 +83,20 @@ def watching_machines(stopped: Iterable[str], *, handles_signals: bool) -> Itera
         ended.set()
         thread.join()
         WATCHDOG.reset(token)
+
+
+def make_test_watchdog() -> Watchdog:
+    """Returns a watchdog for a class under test. It limits only CPU time, so a debugger may stop a call."""
+    return _Watchdog((), handles_signals=False, dumps=False)
+
+
+class _Running(NamedTuple):
+    """A call in progress."""
+
+    call: Call
+    overdue_s: float
+    lock: threading.Lock
+    """The watchdog's thread holds it while it raises an exception in the call."""
 
 
 class _Stopwatch:
@@ -94,21 +124,24 @@ class _Stopwatch:
 class _Watchdog:
     """See ``interruption.Watchdog``."""
 
-    def __init__(self, stopped: Iterable[str], handles_signals: bool) -> None:
+    def __init__(self, stopped: Iterable[str], handles_signals: bool, dumps: bool = True) -> None:
+        self._thread_id: Final = threading.get_ident()
         is_main = threading.current_thread() is threading.main_thread()
         self.shares_signals = is_main and not handles_signals
         self._stopped: Final = dict(map(_name_and_revision, stopped))
-        self._running: Call | None = None
-        self._debts: Final[dict[tuple[str, int | None, bool], tuple[float, float]]] = {}
+        self._running: _Running | None = None
+        self._debts: Final[dict[tuple[str, object], tuple[float, float]]] = {}
         """The debt, and the ``_repaid_s`` at which it was noted. A class has one for its queries, one for its
-        rehearsals, and one for its commands in each group."""
+        rehearsals, one for the calls that only a leader runs, and one for other commands in each group."""
         self._interrupted: dict[tuple[str, int], float] = {}
         """By the ``_identity`` of a call: when it was interrupted."""
+        self._slow: dict[object, tuple[int, float]] = {}
+        """By the ``identity`` of a leader's slow call: how often it may run again, and when it last ran."""
         # The handlers stay, since other nodes of this process may need them. Only calls set the timers.
         self._interrupts: Final = is_main and _is_free(signal.SIGVTALRM, signal.ITIMER_VIRTUAL)
         if self._interrupts:
             signal.signal(signal.SIGVTALRM, _interrupt)
-        self._dumps: Final = _is_free(signal.SIGPROF, signal.ITIMER_PROF)
+        self._dumps: Final = dumps and _is_free(signal.SIGPROF, signal.ITIMER_PROF)
         if self._dumps:
             faulthandler.register(signal.SIGPROF, _STDERR, all_threads=not is_main)
 
@@ -116,11 +149,14 @@ class _Watchdog:
         revision = self._stopped.get(call.name)
         return revision is not None and (not revision or created <= revision <= call.revision)
 
+    def now_s(self) -> float:
+        return monotonic()
+
     def run(self, call: Call, function: Callable[[], Any]) -> Any:
-        key = (call.kind, None if call.is_query else call.group, call.is_rehearsal)
-        debt_s = 0.0
-        if noted := self._debts.get(key):
-            debt_s = max(0.0, noted[0] - max(0.0, _repaid_s(call) - noted[1]))
+        if call.identity is not None:
+            return self._run_on_leader(call, function)
+        key = (call.kind, "rehearsal" if call.is_rehearsal else "query" if call.is_query else call.group)
+        debt_s = self._debt_s(key, call)
         if call.is_query and debt_s > QUERY_DEBT_MAX_S:
             raise Interrupted
         if call.is_rehearsal:
@@ -131,26 +167,72 @@ class _Watchdog:
         if monotonic() < self._interrupted.get(_identity(call), -math.inf) + RETRIED_S:
             limit_s = QUERY_MIN_S
         stopwatch = _Stopwatch(limit_s, least_s)
+        is_plain_query = call.is_query and not call.is_rehearsal
+        try:
+            return self._time(call, function, stopwatch, CALL_S if is_plain_query else math.inf)
+        except Interrupted:
+            if limit_s > QUERY_MIN_S:
+                self._note_interrupted(call)
+            raise
+        finally:
+            if call.is_overdue:
+                self._debts[key] = (debt_s + CALL_S, _repaid_s(call))
+            elif call.is_limited and stopwatch.has_taken(min(SLOW_S, limit_s)):
+                self._debts[key] = (debt_s + min(stopwatch.taken_s, CALL_S), _repaid_s(call))
+
+    def _run_on_leader(self, call: Call, function: Callable[[], Any]) -> Any:
+        runs_left, ran_s = self._slow.get(call.identity, (2, 0.0))
+        began_s = monotonic()
+        if not runs_left and began_s < ran_s + RETRIED_S:
+            raise Interrupted
+        key = (call.kind, "leader")
+        debt_s = self._debt_s(key, call)
+        limit_s = LEADER_CALL_S if debt_s < DEBT_S else LEADER_CALL_MIN_S
+        try:
+            value = self._time(call, function, _Stopwatch(limit_s, limit_s), OVERDUE_FACTOR * limit_s)
+        except Interrupted:
+            self._note_slow(call, 0)
+            if limit_s == LEADER_CALL_S:  # Otherwise the debt could keep ordinary calls failing for ever.
+                self._debts[key] = (debt_s + min(monotonic() - began_s, CALL_S), _repaid_s(call))
+            raise
+        if monotonic() - began_s >= DEPOSING_S:
+            self._note_slow(call, max(0, runs_left - 1))
+        return value
+
+    def _debt_s(self, key: tuple[str, object], call: Call) -> float:
+        noted = self._debts.get(key)
+        return 0.0 if noted is None else max(0.0, noted[0] - max(0.0, _repaid_s(call) - noted[1]))
+
+    def _time(self, call: Call, function: Callable[[], Any], stopwatch: _Stopwatch, overdue_s: float) -> Any:
+        """Calls ``function``. Raises :class:`Interrupted` if it took too long, however it ended."""
         call.is_late = stopwatch.is_late
         value: Any = None
-        token, self._running = RUNNING.set(call), call
+        running = _Running(call, overdue_s, threading.Lock())
+        token, self._running = RUNNING.set(call), running
         try:
             self._set_timers(_TICK_S if call.is_limited else 0, STUCK_S)
-            value = _unshielded(call, function)
+            try:
+                value = _unshielded(call, function)
+            finally:
+                if call.is_overdue:
+                    _take_pending(running)
         except BaseException as error:
-            if isinstance(error, InvariantViolation) or not call.is_late():
+            if isinstance(error, InvariantViolation) or not (call.is_overdue or call.is_late()):
                 raise
+            if isinstance(error, Interrupted):
+                call.interruption = call.interruption or error
         finally:
             RUNNING.reset(token)
             self._running = None
             self._set_timers(0, 0)
-            if call.is_limited and stopwatch.has_taken(min(SLOW_S, limit_s)):
-                self._debts[key] = (debt_s + min(stopwatch.taken_s, CALL_S), _repaid_s(call))
-        if call.is_late():
-            if limit_s > QUERY_MIN_S:
-                self._note_interrupted(call)
+        if call.is_overdue or call.is_late():
             raise call.interruption or Interrupted()
         return value
+
+    def _note_slow(self, call: Call, runs_left: int) -> None:
+        now_s = monotonic()
+        self._slow = {key: noted for key, noted in self._slow.items() if now_s < noted[1] + RETRIED_S}
+        self._slow[call.identity] = runs_left, now_s
 
     def _note_interrupted(self, call: Call) -> None:
         now_s = monotonic()
@@ -161,17 +243,40 @@ class _Watchdog:
         if self._interrupts:
             signal.setitimer(signal.ITIMER_VIRTUAL, interrupt_s)
         if self._dumps:
-            signal.setitimer(signal.ITIMER_PROF, dump_s, _LOOKS * dump_s)
+            signal.setitimer(signal.ITIMER_PROF, dump_s, _DUMP_AGAIN_S if dump_s else 0)
 
-    def log_stuck(self, ended: threading.Event) -> None:
-        """Logs each call that goes on for ``STUCK_S``, even if it uses no CPU. Runs in its own thread."""
-        seen: Call | None = None
-        looks = 0
-        while not ended.wait(STUCK_S / _LOOKS):
-            call = self._running
-            seen, looks = call, looks + 1 if call is seen else 0
-            if call is not None and looks == _LOOKS:
-                log.error(_advice(call))
+    def poll(self, ended: threading.Event) -> None:
+        """Ends overdue calls, and logs each call that runs for ``STUCK_S``. Runs in its own thread."""
+        seen: _Running | None = None
+        polls = 0
+        while not ended.wait(_POLL_S):
+            running = self._running
+            seen, polls = running, polls + 1 if running is seen else 0
+            if running is None:
+                continue
+            if polls == round(STUCK_S / _POLL_S):
+                log.error(_advice(running.call))
+            if running.call.is_overdue:  # Since the last poll, so the call enters the host's code no more.
+                self._raise_in(running)
+            running.call.is_overdue = polls * _POLL_S >= running.overdue_s
+
+    def _raise_in(self, running: _Running) -> None:
+        """Interrupts a call from the watchdog's thread. Only the signal also ends a system call."""
+        if self._interrupts:
+            signal.pthread_kill(self._thread_id, signal.SIGVTALRM)
+        elif running.lock.acquire(blocking=False):
+            if not running.call.is_shielded:
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(
+                    ctypes.c_ulong(self._thread_id), ctypes.py_object(Interrupted)
+                )
+            running.lock.release()
+
+
+def _take_pending(running: _Running) -> None:
+    """Raises the exception that the watchdog's thread may just be sending to a call that has ended. Python
+    raises it when it next enters a function, which would otherwise be one of the engine."""
+    running.lock.acquire()
+    running.call.check()
 
 
 def _unshielded(call: Call, function: Callable[[], Any]) -> Any:
@@ -201,7 +306,10 @@ def _advice(call: Call) -> str:
 
 def _repaid_s(call: Call) -> float:
     """The clock by which debts shrink. For commands it is the log's, so a replica that catches up sees no
-    burst. For queries it runs at half speed, so slow ones get a third of the node's time."""
+    burst. For queries it runs at half speed, so slow ones get a third of the node's time. A leader's
+    interrupted calls get less, since each may cause an election."""
+    if call.identity is not None:
+        return monotonic() / 4
     return monotonic() / 2 if call.is_query else call.log_time_ms / 1000
 
 

@@ -10,9 +10,9 @@ import quorate
 import quorate.testing
 from quorate.primitives.host.failing import REMIND_MS
 from quorate.primitives.levels import LEVEL_OF_KEPT_FAILURES
+from quorate.primitives.types.machine.failures import KEPT_MAX
+from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, Op
-from quorate.primitives.types.machine.machine_failures import KEPT_MAX
-from quorate.primitives.types.machine.machine_loading import register
 from quorate.primitives.wire.codec import encode_value
 from tests.helpers.local_group import OnePrimitive
 

@@ -20,8 +20,8 @@ from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.comparing import CHECK_MS
 from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.replicated.interruption import shielded
+from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, QueryOp
-from quorate.primitives.types.machine.machine_loading import register
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Answer, Type, encode_entry

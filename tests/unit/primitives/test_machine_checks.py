@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.types.machine.machine_checks import Search
+from quorate.primitives.types.machine.legacy.checks import Search
 
 HEAD = 'import quorate, time\nfrom datetime import datetime\nDAY = "%Y-%m-%d"\nZONED = "%H %Z"\nrow = {}\n'
 WALLET = "class Wallet(quorate.StateMachine, version=1):\n    rows = quorate.StateTable()\n"

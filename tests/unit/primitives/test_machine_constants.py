@@ -13,7 +13,7 @@ import pytest
 import quorate
 import quorate.testing
 from quorate.primitives.types.machine import machine_constants, machine_loading
-from quorate.primitives.types.machine.machine_constants import ELEMENTS_MANY, restoring
+from quorate.primitives.types.machine.constants import ELEMENTS_MANY, restoring
 from quorate.shards.runtime.process.machine_watchdog import watching_machines
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,7 @@ import pytest
 
 import quorate
 import quorate.testing
-from quorate.primitives.types.machine.machine_loading import CLASSES
+from quorate.primitives.types.machine.loading import CLASSES
 
 pytestmark = pytest.mark.slow
 

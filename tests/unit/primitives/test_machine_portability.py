@@ -12,9 +12,9 @@ import quorate
 import quorate.testing
 from quorate.primitives.host.guarding import LOG_AGAIN_MS
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.types.machine import machine_steps
-from quorate.primitives.types.machine.machine_loading import load
-from quorate.primitives.types.machine.machine_rewriting import counting
+from quorate.primitives.types.machine.legacy import steps as machine_steps
+from quorate.primitives.types.machine.legacy.rewriting import counting
+from quorate.primitives.types.machine.loading import load
 from tests.helpers import ledger
 from tests.helpers.drawn_machines.applied import Applied
 from tests.helpers.logged_group import LoggedGroup

@@ -9,7 +9,7 @@ import pytest
 
 import quorate
 import quorate.testing
-from quorate.primitives.types.machine.machine_loading import CLASSES
+from quorate.primitives.types.machine.loading import CLASSES
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command
 from quorate.shards.replica.group.admission import PartitionTable, check_new_version

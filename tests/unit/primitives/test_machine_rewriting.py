@@ -7,8 +7,8 @@ import ast
 
 import pytest
 
-from quorate.primitives.types.machine import machine_steps
-from quorate.primitives.types.machine.machine_rewriting import counting
+from quorate.primitives.types.machine.legacy import steps as machine_steps
+from quorate.primitives.types.machine.legacy.rewriting import counting
 
 _HEAD = """
 import collections, dataclasses, datetime, decimal, enum, functools, itertools

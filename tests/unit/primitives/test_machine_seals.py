@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from quorate.primitives.types.machine.machine_loading import CLASSES, NEW_FEATURES, SEALS, BadMachine, load
+from quorate.primitives.types.machine.loading import CLASSES, NEW_FEATURES, SEALS, BadMachine, load
 from quorate.shards.replica.system.seals import changed
 
 pytestmark = pytest.mark.slow

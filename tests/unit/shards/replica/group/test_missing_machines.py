@@ -6,8 +6,8 @@ import pytest
 
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.primitives.errors import Code
+from quorate.primitives.types.machine.loading import CLASSES, machine_name
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
-from quorate.primitives.types.machine.machine_loading import CLASSES, machine_name
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import CommandBatch, encode_batch

@@ -31,7 +31,9 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Runs the command with this name, and returns its result.
+     * Runs the command with this name, and returns its result. An argument such as a dataclass, a
+     * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
+     * typed map stores.
      *
      * @param options <code>timeout</code>
      */
@@ -165,7 +167,9 @@ public final class DistributedMachine<K, V> {
         private Async() {}
 
         /**
-         * Runs the command with this name, and returns its result.
+         * Runs the command with this name, and returns its result. An argument such as a dataclass, a
+         * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
+         * typed map stores.
          *
          * @param options <code>timeout</code>
          */
@@ -272,7 +276,9 @@ public final class DistributedMachine<K, V> {
         private Steps() {}
 
         /**
-         * Runs the command with this name, and returns its result.
+         * Runs the command with this name, and returns its result. An argument such as a dataclass, a
+         * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
+         * typed map stores.
          *
          * @param options <code>timeout</code>
          */

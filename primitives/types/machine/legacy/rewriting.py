@@ -1,12 +1,12 @@
-"""Puts counters into the source of users' machines, and calls of what ``machine_steps.py`` has for them."""
+"""Puts counters into the source of users' machines, and calls of what ``steps.py`` has for them."""
 
 from __future__ import annotations
 
 import ast
 from typing import Final
 
-from quorate.primitives.types.machine.machine_checks import imports, meaning_of, name_of
-from quorate.primitives.types.machine.machine_numbers import GUARDED
+from quorate.primitives.types.machine.legacy.checks import imports, meaning_of, name_of
+from quorate.primitives.types.machine.legacy.numbers import GUARDED
 
 _CHECKS: Final = {
     **dict.fromkeys(("enumerate", "iter", "map", "reversed", "zip"), "ordered"),
@@ -17,7 +17,7 @@ _CHECKS: Final = {
     "bytes": "sized",
     "filter": "settled",
 }
-"""By built-in function: what of ``machine_steps`` its arguments go through."""
+"""By built-in function: what of ``steps`` its arguments go through."""
 _READERS: Final = frozenset(
     (
         "array.array",

@@ -3,7 +3,7 @@
 
 Logs hold calls that older releases ran without these guards, and such calls must keep their results. So a
 guard either finds the same result faster, or refuses only what takes over four minutes of CPU time. That is
-why the limits are far above those of ``machine_sizes.py``. Lower ones would need a feature level.
+why the limits are far above those of ``sizes.py``. Lower ones would need a feature level.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from fractions import Fraction
 from functools import partial
 from typing import Any, Final
 
-from quorate.primitives.types.machine.machine_sizes import BrokeRule
+from quorate.primitives.types.machine.legacy.sizes import BrokeRule
 
 _DIGITS_MAX: Final = 5_000_000
 """Digits of a decimal that becomes an integer."""

@@ -3,11 +3,11 @@
 
 A seal has a hash for each top-level name of the project that the class reaches. That hash covers the
 statements which bind or change the name. Any module can fill a container that the name holds, so it also
-covers the contents after the import, and leads to the code among them (``machine_contents.py``). Of a
+covers the contents after the import, and leads to the code among them (``contents.py``). Of a
 library, only the imported name counts.
 
 Clusters store seals, so the same source must have the same seal in every release. That is why this file and
-``machine_syntax.py`` share no code with ``machine_checks.py``, which may learn more.
+``syntax.py`` share no code with ``checks.py``, which may learn more.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from quorate.primitives.types.machine import machine_syntax as syntax
-from quorate.primitives.types.machine.machine_contents import Contents
-from quorate.primitives.types.machine.machine_project import project_spec
-from quorate.primitives.types.machine.machine_syntax import Dotted
+from quorate.primitives.types.machine.legacy import syntax
+from quorate.primitives.types.machine.legacy.contents import Contents
+from quorate.primitives.types.machine.legacy.syntax import Dotted
+from quorate.primitives.types.machine.project import project_spec
 
 _READ: Final[dict[str, tuple[ModuleSpec, ast.Module]]] = {}
 """Python imports a module once, so a later edit of its file is not what this process runs."""

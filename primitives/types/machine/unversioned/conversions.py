@@ -19,7 +19,7 @@ from contextvars import ContextVar
 from functools import cached_property, wraps
 from typing import Any, Final
 
-from quorate.primitives.types.machine.machine_frozen.branches import definition, reached, sources_of
+from quorate.primitives.types.machine.unversioned.branches import definition, reached, sources_of
 
 KIND: Final = "quorate_kind"
 """The attribute that marks commands and queries."""

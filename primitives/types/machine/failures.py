@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.replicated.interruption import shielded
 from quorate.primitives.replicated.machine import Context, TableView, View
-from quorate.primitives.types.machine.machine_tables import NAMES, NAMES_END
+from quorate.primitives.types.machine.tables import NAMES, NAMES_END
 from quorate.primitives.wire.limits import PAGE_BYTES_MAX
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64

@@ -2,7 +2,7 @@
 process, since Python hashes texts and bytes differently in each. Even the order of numbers depends on whether
 Python read their module from its cache.
 
-``machine_loading.py`` puts these functions into the source of a machine's module.
+``loading.py`` puts these functions into the source of a machine's module.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from quorate.primitives.types.machine.machine_sizes import check_format
+from quorate.primitives.types.machine.legacy.sizes import check_format
 
 _PLAIN: Final = frozenset((str, int, bool, float, bytes, type(None)))
 

@@ -1,4 +1,4 @@
-"""Searches the source of users' machines for what would break determinism, before ``machine_loading.py``
+"""Searches the source of users' machines for what would break determinism, before ``loading.py``
 loads them."""
 
 from __future__ import annotations

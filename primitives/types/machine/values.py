@@ -2,24 +2,26 @@
 
 A result may be a tuple, an enum or a dataclass, since it only leaves the state machine. A stored one would
 come back as another type, and ``row is State.PAID`` would silently be false. So storing it is an error that
-says what to write. These errors are replicated answers: their texts cannot change without a feature level.
+says what to write. Below feature level 16 every replica computes these errors, so their texts cannot change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, MappingView
+from collections.abc import Callable, Iterator, Mapping, MappingView
+from contextvars import ContextVar
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from enum import Enum
 from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.types.machine.machine_steps import step
-from quorate.primitives.wire.codec import as_builtin, encode_key, encode_value, where
+from quorate.primitives.wire.codec import as_builtin, as_builtins, encode_key, encode_value, where
 from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
 from quorate.primitives.wire.unreadable import Unreadable
 
 _SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
+count_part: Final[ContextVar[Callable[[], None] | None]] = ContextVar("count_part", default=None)
+"""Below feature level 16, each part of a converted value counts as a step of the call."""
 
 
 def stored_key(key: object) -> bytes:
@@ -52,11 +54,40 @@ def sent_value(value: Any) -> bytes:
     return encode_value(_plain(value, (), True))
 
 
+def encode_output(value: Any) -> bytes:
+    """Like :func:`sent_value`, from feature level 16 on. It also takes all that a typed table holds."""
+    try:
+        return sent_value(value)
+    except TypeError:
+        pass
+    return _encode_typed(value)
+
+
+def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
+    """Encodes the arguments of a client's call, in their plain form."""
+    try:
+        return encode_value(list(arguments))
+    except TypeError:
+        pass
+    try:
+        return encode_value(as_builtins(list(arguments)))
+    except TypeError:
+        pass
+    return _encode_typed(arguments)
+
+
+def _encode_typed(value: Any) -> bytes:
+    from quorate.primitives.wire.typed_codec import plain_form  # It loads msgspec.
+
+    return encode_value(plain_form(value))
+
+
 def _plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:
     """Returns a copy of ``value`` that has only types which can be encoded."""
     if type(value) in _SCALARS or isinstance(value, datetime):
         return value
-    step()  # A list may contain another one many times.
+    if (count := count_part.get()) is not None:  # A list may contain another one many times.
+        count()
     if len(path) == VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if type(value) is list:

@@ -1,15 +1,17 @@
 """The base class of replicated state machines that users write themselves.
 
-``machine.py`` hosts them, and ``machine_loading.py`` checks them when a node starts.
+``machine.py`` hosts them, and ``loading.py`` imports them when a node starts.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import ContextVar
 from typing import Any, ClassVar, Final, TypeVar, overload
 
 from quorate.primitives.errors import CommandRefused
 from quorate.primitives.levels import (
+    LEVEL_OF_EFFECTS,
     LEVEL_OF_KEPT_FAILURES,
     LEVEL_OF_OWN_TIMERS,
     LEVEL_OF_PLAIN_PYTHON,
@@ -18,22 +20,24 @@ from quorate.primitives.levels import (
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.interruption import shielded
 from quorate.primitives.replicated.machine import Context, View
-from quorate.primitives.types.machine import machine_failures
-from quorate.primitives.types.machine.machine_frozen.conversions import KIND, adopt
-from quorate.primitives.types.machine.machine_tables import (
+from quorate.primitives.types.machine import failures
+from quorate.primitives.types.machine.tables import (
     SESSIONS_KEY,
     UNIX_KEY,
     DictRows,
     LiveRows,
     Rows,
+    TypedRows,
     read_number,
     write_number,
 )
-from quorate.primitives.types.machine.machine_values import sent_value, stored_key, stored_value
-from quorate.primitives.types.machine.machine_versions import declare, is_declared
+from quorate.primitives.types.machine.unversioned.conversions import KIND, adopt
+from quorate.primitives.types.machine.values import encode_output, sent_value, stored_key, stored_value
+from quorate.primitives.types.machine.versions import declare, is_declared
 from quorate.primitives.wire.codec import Key, Value, decode_value, encode_exact_key, encode_value
 from quorate.primitives.wire.durations import to_ttl_ms
 from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.plain_codec import Codec
 from quorate.primitives.wire.records import U64
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -46,6 +50,8 @@ _HAS_DEADLINE: Final = b"\0"
 """Begins a timer's payload if its Unix deadline comes before the list of its method and arguments."""
 COMMAND: Final = "command"
 QUERY: Final = "query"
+ALLOWS_RENAMING: Final = ContextVar("allows_renaming", default=False)
+"""Whether a second name for a table renames it, as log entries below feature level 16 need."""
 
 
 def command(method: Method) -> Method:
@@ -89,6 +95,13 @@ def timer_call(payload: bytes) -> bytes:
     return payload[1 + U64.size :] if payload.startswith(_HAS_DEADLINE) else payload
 
 
+def encode_sent(machine: StateMachine, value: Value) -> bytes:
+    """Encodes a result or an event's value."""
+    if has_level(machine, LEVEL_OF_EFFECTS):
+        return encode_output(value)
+    return sent_value(value) if has_level(machine, LEVEL_OF_PLAIN_PYTHON) else encode_value(value)
+
+
 def begin_retry(machine: StateMachine) -> None:
     """Prepares the retry of a timer or hook, which must not see the session that asks for it."""
     machine._quorate_is_retry = True
@@ -108,24 +121,37 @@ class StateTable:
     ways:
 
     - Keys are int, bytes or str, and sorted in that order. ``popitem()`` removes the highest key.
-    - Values are None, bool, int, float, str, bytes, datetime, and lists or dicts of these. For a tuple, enum
-      or dataclass, the error says what to write.
+    - Values are None, bool, int, float, str, bytes, datetime, and lists or dicts of these. With
+      ``StateTable(type=Order)``, they are of that type, which may be any that a map's ``type=`` takes.
     - A command stores the rows that it has changed when it ends, so ``self.bids[item].append(bid)`` works.
       Two rows that share a list or dict are separate from then on. A query stores nothing.
     - ``items(start, end, reverse=True)`` returns an iterator over the pairs from ``start`` to before ``end``.
       Each argument is optional. Use ``list(...)`` if the loop adds rows, or to go through the pairs twice.
     - ``pop(key)`` returns None for a missing key.
 
-    In a class without ``version=``, only ``setdefault`` returns the row itself. Other reads return copies.
+    A row that a command only reads is not stored again. A later version may declare the table with another
+    type, and ``super().bids`` then reads the rows as the previous type.
+
+    A table's name identifies its rows, so another class cannot give it a second name.
+
+    In a class without ``version=``, a table without ``type=`` returns copies, except from ``setdefault``.
     """
 
-    __slots__ = ("name",)
+    __slots__ = ("_codec", "_owner", "name")
 
-    def __init__(self) -> None:
+    def __init__(self, *, type: Any = Any) -> None:
         self.name = ""
+        self._owner = ""
+        """The class that declares the table. ``dataclass(slots=True)`` and the like create it twice."""
+        self._codec: Codec | None = None
+        if type is not Any and type is not object:
+            from quorate.primitives.wire.typed_codec import typed_codec  # It loads msgspec.
+
+            self._codec = typed_codec(type, False)
 
     def __set_name__(self, owner: type, name: str) -> None:
-        self.name = name
+        if self._owner in ("", owner.__name__) or ALLOWS_RENAMING.get():
+            self.name, self._owner = name, owner.__name__
 
     @overload
     def __get__(self, machine: None, owner: type) -> StateTable: ...
@@ -137,63 +163,72 @@ class StateTable:
             return self
         if not has_level(machine, LEVEL_OF_PLAIN_PYTHON):
             return Rows(self.name, machine._view, machine._context)
-        tables = machine._quorate_tables
-        if self.name not in tables:
-            rows = LiveRows if is_declared(type(machine)) else DictRows
-            tables[self.name] = rows(self.name, machine._view, machine._context, machine._reads)
-        return tables[self.name]
+        tables, key = machine._quorate_tables, (self.name, self._codec)
+        if key not in tables:
+            tables[key] = self._open(machine)
+        return tables[key]
+
+    def _open(self, machine: StateMachine) -> DictRows:
+        view, context, reads, used = machine._view, machine._context, machine._reads, machine._quorate_rows
+        if self._codec is not None:
+            return TypedRows(self.name, view, context, reads, used, self._codec)
+        if is_declared(type(machine)):
+            return LiveRows(self.name, view, context, reads, used)
+        return DictRows(self.name, view, context, reads)
 
     def __set__(self, machine: StateMachine, value: object) -> None:
-        if value is not machine._quorate_tables.get(self.name, self):  # `self.bids |= more` assigns it.
+        # `self.bids |= more` assigns the table itself.
+        if value is not machine._quorate_tables.get((self.name, self._codec), self):
             raise AttributeError(f"{self.name} is a table: set its items, or call clear() and update()")
+
+
+def _check_table_names(kind: type) -> None:
+    """Raises TypeError if a class has another class's table under a new name."""
+    for base in kind.__mro__:
+        for name, table in vars(base).items():
+            if (
+                isinstance(table, StateTable)
+                and table.name != name
+                and table._owner not in ("", base.__name__)
+            ):
+                raise TypeError(
+                    f"{base.__name__}.{name} is a second name for the table {table._owner}.{table.name}, but "
+                    f"a table's name identifies its rows: use one name, or declare {name} = "
+                    "quorate.StateTable() and move the rows there in a conversion"
+                )
 
 
 class StateMachine:
     """A replicated state machine of your own: derive from it with ``version=1``, and name its module with
     ``quorate serve --machine``.
 
-    Never edit a deployed class. Derive the next version from it, as in ``class Auction2(Auction,
-    version=2)``, with a method ``from_1(self)`` that converts the rows of version 1. If a later version has
-    its own ``from_1``, that replaces all conversions up to that version. ``version=`` needs feature level 15.
+    Clients call the methods that are marked with ``@quorate.command`` and ``@quorate.query``. A command runs
+    on the leader, and the cluster replicates its effects: its result, rows, timers, events and holds. So it
+    may use random numbers, clocks and any library, but all state is in tables. After a failover its code may
+    run again, while its effects count once. So it must have no other effect, such as sending a mail.
 
-    Clients call the methods that are marked with ``@quorate.command`` and ``@quorate.query``. Every replica
-    runs each command, in the same order, and all must come to the same result. So state is in tables only,
-    the time is :attr:`unix_ms`, and nothing may depend on randomness, the clock, the network or the host. A
-    command that raises an error changes nothing; ``raise quorate.CommandRefused("why")`` tells the client the
-    reason.
+    A command that raises an error changes nothing; ``raise quorate.CommandRefused("why")`` tells the client
+    the reason. For any other error, the client gets a ``QuorateError`` with its name, and the leader logs its
+    line and message. If a timer or :meth:`session_ended` raises, nothing changes, the leader logs the error,
+    and the call is kept for :meth:`Machine.retry`.
 
-    For any other error, the client gets a ``QuorateError`` with its name. Nodes log the line. If a timer or
-    :meth:`session_ended` raises, nothing changes, each node logs the error, and the call is kept for
-    :meth:`Machine.retry`.
+    Arguments, results and events may have all types that a typed table holds, and arrive in their plain form:
+    a dataclass or pydantic model as a dict, and a ``UUID`` or ``Decimal`` as a str. Annotations are not
+    enforced. The arguments of a timer must be plain already.
 
-    With ``version=``, a call's end undoes its changes to your project's constant lists and dicts, and empties
-    the ``functools`` caches of the functions that the class uses. Any other change outside the tables is lost
-    in a restart, and the replica then differs.
+    To fix a bug, edit the class and restart the nodes. If the rows change their form, derive the next version
+    from it, as in ``class Auction2(Auction, version=2)``, with a method ``from_1(self)`` that converts the
+    rows of version 1. If a later version has its own ``from_1``, that replaces all conversions up to that
+    version.
 
-    Nodes and tests warn of changes outside the tables, and of clocks, random numbers and the like in other
-    modules of your project. They do not notice ``timestamp()`` of a naive ``datetime``, which uses the
-    node's time zone, or ``str(type(error))``, whose module may differ between releases. In ``list(names)``,
-    ``f"{names}"`` and the like, a set has the same order on all nodes. If replicas differ, the machine's
-    commands fail and its timers stop.
+    With ``version=``, a call's end undoes its changes to your project's constant lists and dicts, if its rows
+    contain them. All other state of a module is ordinary Python: each node has its own, until it restarts.
 
-    In the class's module, a call's ``sum`` adds floats from left to right on every Python, like a loop with
-    ``+=``. Do not store or return the text of Python's own exceptions, which changes between its versions.
+    A call fails, and changes nothing, after 1,000 changed rows, or if a command reads 4,000 rows in loops. It
+    also fails after about 0.5 s of CPU time, or 2 s in all. The node serves nothing while a call runs, and
+    cannot interrupt some C code, such as ``x in itertools.count()``. So check each argument's size first.
 
-    A call is stopped after 100,000 steps, 1,000 changed rows or, unless it is a query, 4,000 rows read in
-    loops. Only loops and functions of the machine's own module count as steps. These operations in that
-    module are stopped, too:
-
-    - ``*``, ``**``, ``<<``, format widths and methods such as ``ljust``, before they make 16 million elements
-      or an integer of a million bits;
-    - ``list``, ``sum``, ``max``, ``join`` and the like, at 16 million elements, which can take seconds;
-    - ``int``, ``round``, ``math.floor``, ``ceil`` and ``trunc`` of a ``Decimal`` above ``1e5000000``;
-    - ``Fraction(x)``, and ``round`` of a fraction, with an exponent beyond 90 million, and similar powers;
-    - ``math.factorial``, ``comb`` and ``perm`` with over 9 million factors.
-
-    A node also interrupts a call after 2 s of CPU time, as in a regular expression that backtracks. A query
-    then fails. **A command or timer stops the machine for good.** Some C code cannot be interrupted, such as
-    ``x in itertools.count()``, and the node serves nothing while a call runs. Annotations are not enforced,
-    so check each argument's type and size first.
+    Below feature level 16, every replica runs each command, and the changelog's rules for that apply.
 
     <!-- runnable -->
     ```python
@@ -223,6 +258,7 @@ class StateMachine:
     __slots__ = (
         "_quorate_due_ms",
         "_quorate_is_retry",
+        "_quorate_rows",
         "_quorate_tables",
         "_quorate_unix_ms",
         "_reads",
@@ -231,6 +267,8 @@ class StateMachine:
 
     def __init_subclass__(cls, version: int | None = None, **options: Any) -> None:
         super().__init_subclass__(**options)
+        if not ALLOWS_RENAMING.get():
+            _check_table_names(cls)
         if version is not None:
             declare(cls, version, StateMachine)
         elif is_declared(cls):
@@ -248,7 +286,9 @@ class StateMachine:
         self._quorate_due_ms = 0
         """In a timer: its deadline, as a Unix time."""
         self._quorate_is_retry = False
-        self._quorate_tables: Final[dict[str, DictRows]] = {}
+        self._quorate_tables: Final[dict[tuple[str, Codec | None], DictRows]] = {}
+        self._quorate_rows: Final[list[Value]] = []
+        """The values that have been rows during the call; see ``constants.py``."""
 
     # --- For the methods of machines ----------------------------------------------------------------
 
@@ -261,7 +301,7 @@ class StateMachine:
 
     @property
     def unix_ms(self) -> int:
-        """The Unix time in milliseconds, by the leader's clock when it logged the call. It never goes back:
+        """The Unix time in milliseconds, by the leader's clock when it ran the call. It never goes back:
         after a clock was ahead, it stands still until the true time has caught up. A query uses the clock of
         the node that answers, but sees no time before the last one that a command saw."""
         if not hasattr(self, "_quorate_unix_ms"):
@@ -322,15 +362,15 @@ class StateMachine:
                 raise TypeError(f"cancel() takes the bytes that after() returned, not {type(timer).__name__}")
             self._context().disarm(timer)
             if has_level(self, LEVEL_OF_KEPT_FAILURES):
-                machine_failures.cancel(self._context(), timer)
+                failures.cancel(self._context(), timer)
 
     def emit(self, key: Key, value: Value = None) -> None:
         """Sends an event to all watches of the machine."""
         context = self._context()
         if has_level(self, LEVEL_OF_PLAIN_PYTHON):
-            _emit(context, stored_key(key), sent_value(value))
+            _emit(context, stored_key(key), encode_sent(self, value))
         else:
-            _emit(context, encode_exact_key(key), encode_value(value))
+            _emit(context, encode_exact_key(key), encode_sent(self, value))
 
     def _context(self) -> Context:
         view = self._view

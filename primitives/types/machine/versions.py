@@ -10,7 +10,7 @@ import inspect
 import re
 from typing import Any, Final
 
-from quorate.primitives.types.machine.machine_frozen.conversions import KIND
+from quorate.primitives.types.machine.unversioned.conversions import KIND
 
 VERSION_MAX: Final = 0xFFFF_FFFF
 _INSTEAD: Final = {

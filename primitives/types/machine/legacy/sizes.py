@@ -1,7 +1,7 @@
 """Refuses single steps of users' machines that would take very long or much memory, such as ``"-" * n`` for a
 large ``n``. They would stop every replica, and again after each restart, since the call is in the log.
 
-``machine_loading.py`` puts these functions into the source of a machine's module.
+``loading.py`` puts these functions into the source of a machine's module.
 """
 
 from __future__ import annotations

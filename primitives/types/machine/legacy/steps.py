@@ -1,8 +1,8 @@
 """Counts the steps of a call to a user's machine, so that an endless loop ends in the same place on every
 replica.
 
-``machine_loading.py`` puts the functions of this file into the source of the machine's module, and those of
-``machine_sizes.py``, ``machine_numbers.py``, ``machine_sets.py`` and ``machine_sums.py`` that it imports.
+``loading.py`` puts the functions of this file into the source of the machine's module, and those of
+``sizes.py``, ``numbers.py``, ``sets.py`` and ``sums.py`` that it imports.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final
 
-from quorate.primitives.levels import LEVEL_OF_ANY_PYTHON
+from quorate.primitives.levels import LEVEL_OF_ANY_PYTHON, LEVEL_OF_EFFECTS
 from quorate.primitives.replicated.interruption import RUNNING
-from quorate.primitives.types.machine.machine_numbers import check_power, guarded, searched
-from quorate.primitives.types.machine.machine_sets import each_settled, formatted, ordered, settled, shown
-from quorate.primitives.types.machine.machine_sizes import (
+from quorate.primitives.types.machine.legacy.numbers import check_power, guarded, searched
+from quorate.primitives.types.machine.legacy.sets import each_settled, formatted, ordered, settled, shown
+from quorate.primitives.types.machine.legacy.sizes import (
     BrokeRule,
     capped,
     check_method,
@@ -24,13 +24,13 @@ from quorate.primitives.types.machine.machine_sizes import (
     percent,
     spec,
 )
-from quorate.primitives.types.machine.machine_sums import any_python, portable_sum
+from quorate.primitives.types.machine.legacy.sums import any_python, portable_sum
+from quorate.primitives.types.machine.values import count_part
 
 __all__ = [
     "BrokeRule",
     "begin",
     "capped",
-    "caught",
     "each",
     "each_settled",
     "enter",
@@ -70,16 +70,17 @@ class _Steps:
         self.depth = 0
 
 
-caught: Final[ContextVar[list[Exception] | None]] = ContextVar("caught", default=None)
-"""Where a test wants the errors that its machine raises. Clients get only their names."""
 _current: Final[ContextVar[_Steps | None]] = ContextVar("steps", default=None)
 """Nodes in threads of one process count separately. None: a program calls the module's functions itself."""
 
 
 def begin(level: int = 0) -> None:
-    """Starts to count for another call, which has the features of ``level``."""
+    """Starts to count for another call, which has the features of ``level``. From level 16 on, nothing is
+    counted: a node keeps its copy of a module until it restarts."""
     any_python.set(level >= LEVEL_OF_ANY_PYTHON)
-    _current.set(_Steps())
+    is_counted = level < LEVEL_OF_EFFECTS
+    _current.set(_Steps() if is_counted else None)
+    count_part.set(step if is_counted else None)
 
 
 def step() -> None:

@@ -1,8 +1,11 @@
-"""Undoes what a call of a class with ``version=`` changes in the lists and dicts outside its tables.
+"""Undoes what a call of a class with ``version=`` changes in the constants that its rows share.
 
 A row can share a list with a constant, as after ``cart["items"] = EMPTY``. If the change outlasted the call,
-other state machines would see it, and a restarted replica would differ. Python cannot report a change to a
-list, so each call compares all lists and dicts that its class can reach, however it has used them.
+the next cart would begin with this one's items. Python cannot report a change to a list, so each call
+compares all lists and dicts that its class can reach, however it has used them.
+
+Below feature level 16, a restarted replica must not differ from the others. So there a call undoes its
+changes to all these lists and dicts, and empties the caches of functions.
 """
 
 from __future__ import annotations
@@ -26,8 +29,8 @@ from types import (
 )
 from typing import Any, ClassVar, Final, TypeVar
 
-from quorate.primitives.types.machine.machine_project import is_builtin, project_spec
-from quorate.primitives.types.machine.machine_versions import is_declared
+from quorate.primitives.types.machine.project import is_builtin, project_spec
+from quorate.primitives.types.machine.versions import is_declared
 
 _Result = TypeVar("_Result")
 
@@ -57,8 +60,9 @@ class Turns:
     """A node's runtime sets a reentrant lock, since the core knows no threads."""
 
 
-def restoring(kind: type, call: Callable[[], _Result]) -> _Result:
-    """Runs a call of ``kind``, which must store its rows and encode its result before it returns."""
+def restoring(kind: type, call: Callable[[], _Result], rows: list[Any] | None) -> _Result:
+    """Runs a call of ``kind``, which must store its rows and encode its result before it returns. The call
+    adds its rows' values to ``rows``. If that is None, all constants are restored."""
     if not is_declared(kind):
         return call()
     constants = vars(kind).get("_quorate_constants") or _Constants(kind)
@@ -66,7 +70,7 @@ def restoring(kind: type, call: Callable[[], _Result]) -> _Result:
         return call()
     with Turns.lock:
         _restore()
-        _unrestored.append(_Contents(constants))
+        _unrestored.append(_Contents(constants, rows))
         try:
             return call()
         finally:
@@ -98,31 +102,61 @@ def find_constants(kind: type) -> None:
 class _Contents:
     """The elements of the constants before a call. Between calls, a test may change them."""
 
-    def __init__(self, constants: _Constants) -> None:
+    def __init__(self, constants: _Constants, rows: list[Any] | None) -> None:
         self._constants: Final = constants
+        self._rows: Final = rows
+        self._shared: dict[int, object] | None = None
         self._lengths: Final = list(map(len, constants.containers))
         self._elements: Final = list(chain.from_iterable(constants.views))
 
     def restore(self) -> None:
         constants = self._constants
-        for function in constants.caches:  # A cache does not show its results, which may be lists.
-            function.cache_clear()
+        if self._rows is None:
+            for function in constants.caches:  # A cache does not show its results, which may be lists.
+                function.cache_clear()
         # Equality would miss True in the place of 1, and another order of keys.
         is_same = all(map(is_, chain.from_iterable(constants.views), self._elements))
         if is_same and list(map(len, constants.containers)) == self._lengths:
             return
         elements = iter(self._elements)
+        changed: dict[int, tuple[Any, list[Any]]] = {}
         for one, length in zip(constants.containers, self._lengths, strict=True):
             views = _views(one)
             before = list(islice(elements, length * len(views)))
-            if len(one) == length and all(map(is_, chain(*views), before)):
+            if len(one) != length or not all(map(is_, chain(*views), before)):
+                changed[id(one)] = one, before
+        # An interrupted restoration starts again, and must still find what the rows contained.
+        if self._rows is not None and self._shared is None:
+            self._shared = _contained(self._rows, changed)
+        for one, before in changed.values():
+            if self._shared is not None and id(one) not in self._shared:
                 continue
             if isinstance(one, list):
                 one[:] = before
             else:
                 one.clear()
-                for key, value in zip(before[:length], before[length:], strict=True):
+                for key, value in zip(before[: len(before) // 2], before[len(before) // 2 :], strict=True):
                     one[key] = value
+
+
+def _contained(rows: list[Any], changed: dict[int, tuple[Any, list[Any]]]) -> dict[int, object]:
+    """Returns the objects in ``rows`` by their ids, with those that a ``changed`` constant among them had."""
+    from quorate.primitives.wire.typed_codec import fields_of  # It loads msgspec.
+
+    seen: dict[int, object] = {}
+    waiting = list(rows)
+    while waiting:
+        value = waiting.pop()
+        if type(value) in _SCALARS or id(value) in seen:
+            continue
+        seen[id(value)] = value
+        if id(value) in changed:
+            waiting += changed[id(value)][1]
+        if isinstance(value, (list, tuple)):
+            waiting += value
+        else:
+            waiting += (value if isinstance(value, dict) else fields_of(value) or {}).values()
+    return seen
 
 
 def _views(container: Any) -> tuple[Any, ...]:

@@ -1,4 +1,4 @@
-"""Reads syntax trees for ``machine_seals.py``. No result may differ between Python versions or releases."""
+"""Reads syntax trees for ``seals.py``. No result may differ between Python versions or releases."""
 
 from __future__ import annotations
 

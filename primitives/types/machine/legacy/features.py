@@ -9,9 +9,9 @@ from __future__ import annotations
 import ast
 import inspect
 
-from quorate.primitives.types.machine.machine_base import StateMachine, StateTable
-from quorate.primitives.types.machine.machine_frozen.branches import definition, sources_of
-from quorate.primitives.types.machine.machine_tables import DictRows, Rows
+from quorate.primitives.types.machine.base import StateMachine, StateTable
+from quorate.primitives.types.machine.tables import DictRows, Rows
+from quorate.primitives.types.machine.unversioned.branches import definition, sources_of
 
 
 def new_feature(kind: type[StateMachine]) -> str:

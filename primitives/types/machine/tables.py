@@ -7,7 +7,10 @@ time that the state machine has seen. Their keys begin with :data:`NAMES_END`, a
 
 from __future__ import annotations
 
+import marshal
+import pickle
 from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping, MutableMapping, ValuesView
+from contextlib import suppress
 from copy import deepcopy
 from itertools import islice
 from typing import Any, Final
@@ -16,8 +19,7 @@ from quorate.primitives.errors import CommandRefused, TooLarge
 from quorate.primitives.levels import LEVEL_OF_PLAIN_PYTHON
 from quorate.primitives.replicated.interruption import shielded
 from quorate.primitives.replicated.machine import Context, Table, TableView, View
-from quorate.primitives.types.machine.machine_changes import fingerprint
-from quorate.primitives.types.machine.machine_values import stored_key, stored_value
+from quorate.primitives.types.machine.values import stored_key, stored_value
 from quorate.primitives.wire.codec import (
     Key,
     Value,
@@ -27,7 +29,9 @@ from quorate.primitives.wire.codec import (
     read_key,
     read_value,
 )
+from quorate.primitives.wire.plain_codec import Codec
 from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.unreadable import Unreadable
 
 NAMES: Final = 0
 VERSION_KEY: Final = b""
@@ -41,6 +45,8 @@ TABLES_MAX: Final = 255
 COUNTED_MAX: Final = 50_000
 """The most rows that ``len`` counts in a table from before level 14, which has no stored length."""
 _MISSING: Final = object()
+_WITHOUT_REFERENCES: Final = 2
+"""Later formats of ``marshal`` depend on what else refers to an object."""
 
 
 def read_number(view: View, key: bytes) -> int | None:
@@ -123,21 +129,26 @@ class Rows:
             self._number = _add_table(context, self._name)
         return context.table(self._number)
 
+    @shielded
     def _remove(self, key: Key) -> None:
         self._write().delete(encode_exact_key(key))
 
     def _value(self, key: bytes, row: bytes, decode: Callable[[bytes], Value]) -> Value:
         return decode(row)
 
-    @shielded
     def get(self, key: Key, default: Any = None) -> Value:
         """Returns the value of ``key``, or ``default``."""
+        encoded, row = self._find(key)
+        return default if row is None else self._value(encoded, row, decode_value)
+
+    @shielded
+    def _find(self, key: Key) -> tuple[bytes, bytes | None]:
+        """Leaves decoding to the caller: a row's class may have code that must be interrupted."""
         table = self._read()
         if table is None:
-            return default
+            return b"", None
         encoded = self._key(key)
-        row = table.get(encoded)
-        return default if row is None else self._value(encoded, row, decode_value)
+        return encoded, table.get(encoded)
 
     def __getitem__(self, key: Key) -> Value:
         row = self.get(key, _MISSING)
@@ -158,7 +169,6 @@ class Rows:
             raise KeyError(key)
         self._remove(key)
 
-    @shielded
     def pop(self, key: Key, default: Any = None) -> Value:
         """Removes ``key`` and returns its value, or ``default``."""
         found = self.get(key, _MISSING)
@@ -173,15 +183,14 @@ class Rows:
         """Yields keys and values with ``start <= key < end`` in the keys' order, or reversed."""
         rows = self._scan(start, end, reverse)
         while (row := _next_row(rows)) is not None:
-            yield row
+            yield read_key(row[0]), self._value(row[0], row[1], read_value)
 
-    def _scan(self, start: Key | None, end: Key | None, reverse: bool) -> Iterator[tuple[Any, Value]]:
+    def _scan(self, start: Key | None, end: Key | None, reverse: bool) -> Iterator[tuple[bytes, bytes]]:
         table = self._read()
         if table is not None:
             first = b"" if start is None else self._key(start)
             last = None if end is None else self._key(end)
-            for key, row in table.scan(first, last, reverse=reverse):
-                yield read_key(key), self._value(key, row, read_value)
+            yield from table.scan(first, last, reverse=reverse)
 
     def __iter__(self) -> Iterator[Any]:
         return (key for key, _ in self.items())
@@ -191,7 +200,7 @@ class Rows:
 
 
 @shielded
-def _next_row(rows: Iterator[tuple[Any, Value]]) -> tuple[Any, Value] | None:
+def _next_row(rows: Iterator[tuple[bytes, bytes]]) -> tuple[bytes, bytes] | None:
     return next(rows, None)
 
 
@@ -329,10 +338,15 @@ class LiveRows(DictRows):
     """A table of a class with ``version=``. As in a dict, a call has one object for each row: ``_lent`` has
     all that it has assigned, and the lists and dicts that it has read."""
 
-    __slots__ = ("_fingerprints", "_written")
+    __slots__ = ("_fingerprints", "_used", "_written")
+    _encode: Callable[[Value], bytes] = staticmethod(stored_value)
 
-    def __init__(self, name: str, view: View, context: Callable[[], Context], reads: bool) -> None:
+    def __init__(
+        self, name: str, view: View, context: Callable[[], Context], reads: bool, used: list[Value]
+    ) -> None:
+        """``used`` collects every value that is lent, even if its row is later removed or replaced."""
         super().__init__(name, view, context, reads)
+        self._used: Final = used
         self._fingerprints: Final[dict[bytes, bytes]] = {}
         """Of the rows that a command has read, and not assigned since."""
         self._written: Final[set[bytes]] = set()
@@ -341,10 +355,22 @@ class LiveRows(DictRows):
     def _value(self, key: bytes, row: bytes, decode: Callable[[bytes], Value]) -> Value:
         value = super()._value(key, row, decode)
         if type(value) in (list, dict) and key not in self._lent:
-            self._lent[key] = value, row
-            if not self._reads:
-                self._fingerprints[key] = fingerprint(value)
+            self._lend(key, value, row)
         return value
+
+    def _lend(self, key: bytes, value: Value, row: bytes) -> None:
+        self._lent[key] = value, row
+        self._used.append(value)
+        if not self._reads:
+            self._fingerprints[key] = self._fingerprint(value)
+
+    def _fingerprint(self, value: Value) -> bytes:
+        """Returns bytes that change with the value; empty if it has types such as ``datetime``. That takes a
+        tenth of the time of encoding it."""
+        try:
+            return marshal.dumps(value, _WITHOUT_REFERENCES)
+        except ValueError:
+            return b""
 
     # These three decode no value, so the call's end has none to encode and compare.
 
@@ -367,7 +393,8 @@ class LiveRows(DictRows):
                 yield read_key(row[0])
 
     def __setitem__(self, key: Key, value: Value) -> None:
-        encoded, row = stored_key(key), stored_value(value)
+        encoded, row = stored_key(key), self._encode(value)
+        self._used.append(value)
         if encoded in self._written and encoded in self._lent:
             row = self._lent[encoded][1]
         else:
@@ -387,15 +414,52 @@ class LiveRows(DictRows):
         if self._reads:
             return
         for key, (value, before) in list(self._lent.items()):
-            if (read := self._fingerprints.get(key)) and read == fingerprint(value):
+            if (read := self._fingerprints.get(key)) and read == self._fingerprint(value):
                 continue
             try:
-                row = stored_value(value)
+                row = self._encode(value)
             except (TypeError, TooLarge) as error:
                 raise type(error)(f"in self.{self._name}[{read_key(key)!a}], {error}") from None
             if row != before:
                 self._context().allow(int(key in self._written), 0)
                 self._set(key, row)
+
+
+class TypedRows(LiveRows):
+    """A table with ``type=``. A row that a command only reads keeps its bytes, even if its class has changed
+    since it was stored."""
+
+    def __init__(
+        self,
+        name: str,
+        view: View,
+        context: Callable[[], Context],
+        reads: bool,
+        used: list[Value],
+        codec: Codec,
+    ) -> None:
+        super().__init__(name, view, context, reads, used)
+        self._decode: Final = codec.read
+        self._encode = codec.encode
+
+    def _value(self, key: bytes, row: bytes, decode: Callable[[bytes], Value]) -> Value:
+        if key not in self._lent:
+            value = self._decode(row)
+            if isinstance(value, Unreadable):
+                raise ValueError(
+                    f"self.{self._name}[{read_key(key)!a}] cannot be read, because {value.reason}: give a "
+                    "new field a default, or convert the rows in a new version"
+                ) from value.__cause__
+            self._lend(key, value, row)
+        return self._lent[key][0]
+
+    def _fingerprint(self, value: Value) -> bytes:
+        """Pickles are only compared, never loaded. Encoding takes ten times as long."""
+        with suppress(pickle.PicklingError, AttributeError, TypeError):  # For example, a local class.
+            return pickle.dumps(value)
+        with suppress(TypeError, TooLarge):
+            return self._encode(value)
+        return b""
 
 
 class _Items(Iterator[tuple[Any, Value]]):

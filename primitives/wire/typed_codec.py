@@ -1,4 +1,5 @@
-"""The codec of handles with ``type=``. It converts between a program's classes and ordinary stored values.
+"""The codec of handles and tables with ``type=``. It converts between a program's classes and ordinary stored
+values.
 
 To read, msgspec converts the stored value to the type. pydantic does that for its own models.
 
@@ -32,7 +33,7 @@ from __future__ import annotations
 import dataclasses
 import sys
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, ItemsView, KeysView, Mapping, ValuesView
 from contextlib import suppress
 from copy import copy
 from datetime import UTC, date, datetime, time, timedelta
@@ -49,7 +50,6 @@ import msgspec
 import msgspec.inspect
 
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.handles.plain_codec import Codec
 from quorate.primitives.wire.codec import (
     as_builtin,
     check_shows_all,
@@ -59,6 +59,7 @@ from quorate.primitives.wire.codec import (
     where,
 )
 from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
+from quorate.primitives.wire.plain_codec import Codec
 from quorate.primitives.wire.unreadable import Unreadable
 
 Path = tuple[object, ...]
@@ -298,6 +299,11 @@ def _reason(error: Any) -> str:
 # --- Writing ------------------------------------------------------------------------------------------
 
 
+def plain_form(value: Any) -> Any:
+    """Returns the lists, dicts and scalars that stand for a value. Raises TypeError or TooLarge."""
+    return _stored(value, (), _AS_GIVEN)
+
+
 def _stored(value: Any, path: Path, form: _Form) -> Any:
     """Returns what is stored for a value. Raises TypeError or TooLarge."""
     if type(value) in _SCALARS:
@@ -306,7 +312,7 @@ def _stored(value: Any, path: Path, form: _Form) -> Any:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if isinstance(value, Enum):
         return _stored(value.value, path, form)
-    if (fields := _fields(value)) is not None:
+    if (fields := fields_of(value)) is not None:
         if _is_model(type(value)):
             return _stored(_with_sorted_fields(value, _dumped(value)), path, form)
         return _stored_record(value, fields, path, form)
@@ -316,7 +322,7 @@ def _stored(value: Any, path: Path, form: _Form) -> Any:
         if form.is_sorted and not isinstance(value, OrderedDict):
             keys.sort(key=lambda pair: pair[0])
         return {text: _stored(value[key], (*path, text), form) for text, key in keys}
-    if isinstance(value, (list, tuple)):
+    if isinstance(value, (list, tuple, ItemsView, KeysView, ValuesView)):
         return [_stored(part, (*path, at), form) for at, part in enumerate(value)]
     if isinstance(value, (set, frozenset)):
         ranked = _Form(form.is_normal, is_sorted=True)  # Equal elements get the same place.
@@ -415,12 +421,12 @@ def _with_sorted_fields(value: Any, dump: Any) -> Any:
         return list(map(_with_sorted_fields, value, dump)) if is_alike else dump
     if isinstance(value, Mapping):
         return {key: _with_sorted_fields(value.get(key), part) for key, part in dump.items()}
-    fields = _fields(value) or {}
+    fields = fields_of(value) or {}
     names = sorted(dump) if dump.keys() <= fields.keys() else dump
     return {name: _with_sorted_fields(fields.get(name), dump[name]) for name in names}
 
 
-def _fields(value: Any) -> dict[str, Any] | None:
+def fields_of(value: Any) -> dict[str, Any] | None:
     """Returns the fields that a record has set. None if the value is no record."""
     kind: Any = type(value)
     names = _field_names(kind)
@@ -488,7 +494,7 @@ def _parts(value: Any) -> Mapping[Any, Any] | None:
     """The parts of a record, dict, list or tuple, by name or index. None for other values."""
     if isinstance(value, (list, tuple)):
         return dict(enumerate(value))
-    return value if isinstance(value, Mapping) else _fields(value)
+    return value if isinstance(value, Mapping) else fields_of(value)
 
 
 def _is_same(value: Any, back: Any) -> bool:

@@ -1,4 +1,4 @@
-"""Reads what a sealed name holds after the import, for ``machine_seals.py``: the data in its containers, and
+"""Reads what a sealed name holds after the import, for ``seals.py``: the data in its containers, and
 the code among them, whichever module has put them there.
 
 Data outside a container do not count, because the statement that binds the name covers them, and an object

@@ -4,37 +4,42 @@ from __future__ import annotations
 
 import re
 import sys
-from inspect import CO_VARARGS
+from collections.abc import Callable
+from contextvars import ContextVar
+from inspect import CO_VARARGS, iscoroutine, unwrap
 from traceback import extract_tb
 from types import FunctionType
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from quorate.primitives.errors import Code, CommandRefused, TooLarge
-from quorate.primitives.levels import LEVEL, LEVEL_OF_PLAIN_PYTHON
+from quorate.primitives.levels import LEVEL_OF_ANY_PYTHON, LEVEL_OF_EFFECTS, LEVEL_OF_PLAIN_PYTHON
 from quorate.primitives.replicated.machine import Context, Result, RowsExceeded
-from quorate.primitives.types.machine.machine_base import StateMachine, finish, has_level
-from quorate.primitives.types.machine.machine_constants import restoring
-from quorate.primitives.types.machine.machine_frozen.conversions import unwrapped
-from quorate.primitives.types.machine.machine_sizes import is_memory_short
-from quorate.primitives.types.machine.machine_steps import BrokeRule, begin, caught
-from quorate.primitives.types.machine.machine_sums import any_python
-from quorate.primitives.types.machine.machine_values import sent_value
-from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.types.machine.base import StateMachine, encode_sent, finish, has_level
+from quorate.primitives.types.machine.constants import restoring
+from quorate.primitives.types.machine.legacy.entry import BrokeRule, any_python, begin, is_memory_short
+from quorate.primitives.types.machine.unversioned.conversions import unwrapped
+
+_Result = TypeVar("_Result")
 
 _EXPLAINING: Final = frozenset(
     {
         "quorate.primitives.wire.codec",
         "quorate.primitives.wire.durations",
-        "quorate.primitives.types.machine.machine_base",
-        "quorate.primitives.types.machine.machine_tables",
-        "quorate.primitives.types.machine.machine_values",
+        "quorate.primitives.wire.typed_codec",
+        "quorate.primitives.types.machine.base",
+        "quorate.primitives.types.machine.tables",
+        "quorate.primitives.types.machine.values",
     }
 )
-"""Modules whose errors tell the caller of a machine what is wrong. Their texts are replicated answers."""
+"""Modules whose errors tell the caller of a machine what is wrong. Below feature level 16, every replica
+computes their texts, so an error must neither change nor move to a module that is missing here."""
 _QUOTING: Final = re.compile(
     r"(the value cannot be stored|the key is not Unicode text|not the CBOR expected): .*"
 )
 """The codec's errors that go on with a text of Python or cbor2."""
+_MESSAGE_CHARS_MAX: Final = 1000
+caught: Final[ContextVar[list[Exception] | None]] = ContextVar("caught", default=None)
+"""Where a test wants the errors that its machine raises. Clients get only their names."""
 
 
 class HookFailed(Exception):
@@ -42,19 +47,35 @@ class HookFailed(Exception):
 
 
 def run(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
-    """Calls a method of a user's machine. Whatever it raises becomes a refusal with the same text on all
-    replicas."""
-    return restoring(type(machine), lambda: _answer(machine, method, arguments))
+    """Calls a method of a user's machine. Whatever it raises becomes a refusal."""
+    return _restoring(machine, lambda: _answer(machine, method, arguments))
 
 
 def perform(machine: StateMachine, method: str, arguments: list[Any]) -> None:
     """Calls a method, stores its rows, and discards its result."""
 
     def call() -> None:
-        getattr(machine, method)(*arguments)
+        _invoke(machine, method, arguments)
         finish(machine)
 
-    restoring(type(machine), call)
+    _restoring(machine, call)
+
+
+def _runs_once(machine: StateMachine) -> bool:
+    """Whether the group has feature level 16, so that no other replica must come to the same result."""
+    return bool(machine._view.level >= LEVEL_OF_EFFECTS)
+
+
+def _restoring(machine: StateMachine, call: Callable[[], _Result]) -> _Result:
+    return restoring(type(machine), call, machine._quorate_rows if _runs_once(machine) else None)
+
+
+def _invoke(machine: StateMachine, method: str, arguments: list[Any]) -> Any:
+    result = getattr(machine, method)(*arguments)
+    if _runs_once(machine) and iscoroutine(result):  # Otherwise such a timer would silently do nothing.
+        result.close()
+        raise CommandRefused(f"{type(machine).__name__}.{method} is async, but a call cannot wait: write def")
+    return result
 
 
 def _answer(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
@@ -62,25 +83,24 @@ def _answer(machine: StateMachine, method: str, arguments: list[Any]) -> Result:
     objection = _objection(unwrapped(getattr(type(machine), method)), len(arguments))
     if objection:
         return Code.REFUSED, f"{name}.{method} {objection}".encode(errors="replace")
-    begin(LEVEL if machine._reads else machine._view.level)
+    begin(max(machine._view.level, LEVEL_OF_ANY_PYTHON if machine._reads else 0))
     try:
-        result = getattr(machine, method)(*arguments)
+        result = _invoke(machine, method, arguments)
         finish(machine)
         try:
-            is_plain = has_level(machine, LEVEL_OF_PLAIN_PYTHON)
-            return Code.OK, sent_value(result) if is_plain else encode_value(result)
+            return Code.OK, encode_sent(machine, result)
         except (TypeError, TooLarge) as unfit:  # Its text names types and keys, which are equal everywhere.
             text = f"{name}.{method} cannot return this: {_complaint(machine, unfit)}"
             return Code.MACHINE_FAILED, text.encode(errors="replace")
     except Exception as error:
-        let_node_stop(error)
+        let_node_stop(machine, error)
         return refusal(machine, method, error)
 
 
-def let_node_stop(error: Exception) -> None:
-    """Raises an error that concerns only this node. Any other comes on all replicas, and again when they
-    apply their logs after a restart, so no node may stop for it."""
-    if isinstance(error, MemoryError) and is_memory_short():
+def let_node_stop(machine: StateMachine, error: Exception) -> None:
+    """Below feature level 16, raises an error that concerns only this node. Any other comes on all replicas,
+    and again when they apply their logs after a restart, so no node may stop for it."""
+    if isinstance(error, MemoryError) and not _runs_once(machine) and is_memory_short():
         raise error
 
 
@@ -97,7 +117,9 @@ def refusal(machine: StateMachine, method: str, error: Exception) -> Result:
         return Code.MACHINE_FAILED, f"{text}; do the work in parts, with self.after".encode()
     text = f"{type(error).__name__} in {name}.{method}{_line(machine, method, error)}"
     if _is_portable(machine) and isinstance(machine._view, Context):
-        machine._view.log_failure(text)
+        machine._view.log_failure(
+            f"{text}: {str(error)[:_MESSAGE_CHARS_MAX]}" if _runs_once(machine) else text
+        )
         text = f"{_name(error)} in {name}.{method}"
     return Code.MACHINE_FAILED, f"{text}{_reason(machine, error)}".encode(errors="replace")
 
@@ -136,12 +158,18 @@ def _reason(machine: StateMachine, error: Exception) -> str:
     explains = isinstance(error, (TooLarge, TypeError, ValueError)) or (
         isinstance(error, AttributeError) and has_level(machine, LEVEL_OF_PLAIN_PYTHON)
     )
-    return f": {_complaint(machine, error)}" if explains and module in _EXPLAINING else ""
+    if not explains or module not in _EXPLAINING:
+        return ""
+    text = _complaint(machine, error)
+    if _runs_once(machine) and "which cannot be stored: convert it" in text:
+        text += "; for a row, you can declare its table with type= instead"
+    return f": {text}"
 
 
 def _line(machine: StateMachine, method: str, error: Exception) -> str:
     """The last line of the machine's module that an error came through, as in ``, line 7``."""
-    path = unwrapped(getattr(machine, method)).__code__.co_filename
+    function = unwrapped(getattr(machine, method))
+    path = (unwrap(function) if _runs_once(machine) else function).__code__.co_filename
     lines = [frame.lineno for frame in extract_tb(error.__traceback__) if frame.filename == path]
     return f", line {lines[-1]}" if lines else ""
 
@@ -158,7 +186,7 @@ def call_hook(machine: StateMachine, method: str, arguments: list[Any]) -> None:
     try:
         perform(machine, method, arguments)
     except Exception as error:
-        let_node_stop(error)
+        let_node_stop(machine, error)
         _note(error)
         where = _line(machine, method, error) if hasattr(machine, method) else ""
         text = f"{type(machine).__name__}.{method} failed{where}, and changed nothing"

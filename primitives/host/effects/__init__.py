@@ -1,0 +1,31 @@
+"""Users' state machines from feature level 16 on: a call runs once, on the leader, and the log has only its
+effects.
+
+Theory of operation
+-------------------
+
+A client sends a call as it sends any command. Before the leader logs it, the leader runs the user's code
+against a *draft* of the state machine: the applied rows, with the effects that are not applied yet on top. It
+then logs the command with the call's effects in place of its arguments: the answer, the changed rows, and the
+timers, events and holds. Replicas run no code of the user, so they cannot differ because of it.
+
+**Safety rests on one check.** A state machine has a *stamp*, which is a hash of all effects that have changed
+it. Effects name the stamp that they came from, their caller, and the sessions that they saw alive. If a
+replica finds one of these changed, the effects are *stale*. It answers OUT_OF_ORDER and consumes no sequence
+number, so the client resends the call. It gives the same answer to a call that was logged without effects.
+
+All else on the leader is a guess that makes this check pass. For example, Ann's call is logged on top of
+Bob's, and Bob's session expires first. The group refuses his call, so hers names a stamp that the state
+machine never gets. The leader notices that, waits until its other effects are applied, and runs her resent
+call on the applied rows. So the code of a call may run again, but its effects count once.
+
+Replicas cannot run a timer or ``session_ended`` either. They store it as a *due call*. The leader runs it,
+and its effects remove it.
+
+The trap: an entry below level 16 changes rows without changing the stamp. So a leader runs calls only when
+its group has applied an entry of level 16, after which no such entry can follow.
+
+- ``records.py``: the format of effects in the log. Start reading here.
+- ``applying.py``, ``due.py``: what every replica does
+- ``runner.py``, ``drafts.py``, ``calling.py``: what only the leader does
+"""

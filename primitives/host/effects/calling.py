@@ -1,0 +1,119 @@
+"""Calls a user's code on a draft, so that a call which fails in any way fails alone."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, InvariantViolation, MachineMissing
+from quorate.primitives.host.comparing import Comparing
+from quorate.primitives.host.effects.drafts import Draft
+from quorate.primitives.host.effects.due import TIMER_KEYS
+from quorate.primitives.host.effects.records import Action
+from quorate.primitives.host.execution import FAILED_TEXT, ROWS_TEXT
+from quorate.primitives.host.guarding import CallFailed, Guard
+from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
+from quorate.primitives.replicated.machine import OK, Result
+from quorate.primitives.wire.records import U64
+
+
+class Calling:
+    """Runs the commands and due calls of a group's state machines. A call that fails leaves no change in its
+    draft. ``identity`` tells the watchdog which calls are resends."""
+
+    __slots__ = ("_comparing", "_group", "_guard")
+
+    def __init__(self, group: int, comparing: Comparing, guard: Guard) -> None:
+        self._group: Final = group
+        self._comparing: Final = comparing
+        self._guard: Final = guard
+
+    def run_command(self, draft: Draft, identity: object, op: int, args: list[Any], body: bytes) -> Result:
+        """Runs a client's command, and returns its answer."""
+        instance = draft.instance
+        if self._comparing.is_stopped(instance):
+            return Code.MACHINE_FAILED, self._comparing.objection(instance)
+        try:
+            code, text = self._watch(draft, identity, partial(instance.machine.apply, draft, op, args, body))
+        except CallFailed as failed:
+            code, text = Code.MACHINE_FAILED, str(failed).encode(errors="replace")
+        except Exception as error:  # Not from a method's body, but for example from the class's __init__.
+            code, text = Code.MACHINE_FAILED, FAILED_TEXT
+            draft.log_failure(f"{type(error).__name__} in {instance.machine.place(draft, error)}")
+        if draft.has_exceeded() and code != Code.MACHINE_FAILED:
+            code, text = Code.MACHINE_FAILED, ROWS_TEXT
+        if code >= Code.SESSION_LOST:
+            draft.start_over()
+        if draft.failure:
+            self._guard.log_failure(instance, draft.failure)
+        return code, text
+
+    def run_due(self, draft: Draft, key: bytes, row: bytes) -> Result:
+        """Runs a timer or ``session_ended``. If it fails, the state machine keeps it as a failed call."""
+        instance, is_timer = draft.instance, key.startswith(TIMER_KEYS)
+        machine, name = instance.machine, key[len(TIMER_KEYS) :]
+        if is_timer:
+            function: Any = partial(machine.timer, draft, row)
+        else:
+            function = partial(machine.session_ended, draft, U64.unpack(name)[0])
+        try:
+            self._watch(draft, (instance.target, key), function)
+            reason = "a timer touched too many rows, and changed nothing" if draft.has_exceeded() else ""
+        except Exception as error:
+            reason = draft.failure or str(error) or type(error).__name__
+        if reason:
+            draft.start_over()
+            self._comparing.report(instance, reason)
+            if is_timer:
+                machine.keep_timer(draft, name, row)
+            else:
+                machine.keep_session_ended(draft, U64.unpack(name)[0])
+            draft.add_action(Action.NOTE_FAILURE)
+        draft.add_action(Action.REMOVE_DUE, key)
+        return OK
+
+    def _watch(self, draft: Draft, identity: object, function: Callable[[], Any]) -> Any:
+        """Calls ``function``. Raises :class:`CallFailed` in place of an error that would stop the node.
+
+        In a node that is embedded in a program, SystemExit or KeyboardInterrupt may come from that program's
+        signal handler, and must then propagate. Only a second run tells whether the call itself raises it.
+        """
+        value, error = self._attempt(draft, identity, function)
+        if error is None:
+            return value
+        watchdog = WATCHDOG.get()
+        if watchdog is None or watchdog.shares_signals:
+            draft.start_over()
+            if type(self._attempt(draft, identity, function)[1]) is not type(error):
+                raise error
+        draft.log_failure(f"{type(error).__name__} in {draft.instance.machine.place(draft, error)}")
+        raise CallFailed(f"{type(error).__name__} in {draft.config.decode(errors='replace')}")
+
+    def _attempt(
+        self, draft: Draft, identity: object, function: Callable[[], Any]
+    ) -> tuple[Any, BaseException | None]:
+        """Runs a call once. Returns its result, or an error such as SystemExit."""
+        watchdog, instance = WATCHDOG.get(), draft.instance
+        try:
+            if watchdog is None:
+                return function(), None
+            kind = instance.config.decode(errors="replace")
+            call = Call(draft.name, kind, self._group, draft.revision, draft.log_time_ms)
+            call.identity = identity
+            if not watchdog.forbids(call, instance.key[1].revision):
+                return watchdog.run(call, function), None
+            reason = f"the leader was started with --stop-machine for {draft.name}: restart it without that"
+        except Interrupted as interruption:
+            reason = (
+                f"the call took too long in {instance.machine.place(draft, interruption)}, and changed "
+                "nothing: do the work in parts, with self.after"
+            )
+        except MachineMissing as missing:
+            reason = str(missing)
+        except BaseException as error:
+            if isinstance(error, (Exception, InvariantViolation)):
+                raise
+            return None, error
+        draft.log_failure(reason)
+        raise CallFailed(reason)

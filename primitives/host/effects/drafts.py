@@ -1,0 +1,290 @@
+"""The context in which the leader runs the calls of a user's state machine. It changes no replicated state.
+
+A draft has ``Tables`` of its own, whose store is the state machine's applied state. So a call meets the same
+limits and scans as in a replica. The effects that are not applied yet stay in these tables' write buffers.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from collections.abc import Iterator
+from typing import Final, NoReturn
+
+from quorate.primitives.host.effects.applying import stamp_of
+from quorate.primitives.host.effects.due import SESSION_KEYS, TIMER_KEYS
+from quorate.primitives.host.effects.records import OWN_TABLE, TIMERS_KEY, Action, Payload
+from quorate.primitives.host.instances import Instance
+from quorate.primitives.host.sessions import SessionTable
+from quorate.primitives.host.tables import BufferedTable, Tables
+from quorate.primitives.replicated.machine import Context, Result, RowsExceeded, Table, TableView
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.records import U64
+
+_HANDLE: Final = struct.Struct(">QQ")
+_FIRST_TIMER: Final = 3 << 62
+"""The highest bit marks the timers of users' state machines; see ``timers.py``."""
+_HANDLE_BYTES_MAX: Final = 64
+_CACHE_BYTES: Final = 1 << 20
+_SPARE_CALLS: Final = 64
+"""Emptying the buffers takes time, so they keep the rows of at least this many applied calls."""
+
+
+class _AppliedRows:
+    """The applied rows of a state machine, each under its table's number and its key."""
+
+    __slots__ = ("instance",)
+
+    def __init__(self, instance: Instance) -> None:
+        self.instance = instance
+
+    def get(self, key: bytes) -> bytes | None:
+        return self.instance.table(key[0]).get(key[1:])
+
+    def scan(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        number = start[:1]
+        last = end[1:] if end is not None and end[:1] == number else None
+        for key, row in self.instance.table(start[0]).scan(start[1:], last, reverse=reverse):
+            yield number + key, row
+
+
+class Draft(Context):
+    """A state machine as it will be once the leader's effects are applied."""
+
+    __slots__ = (
+        "_actions",
+        "_alive",
+        "_applied",
+        "_by_number",
+        "_changing",
+        "_rows_max",
+        "_sessions",
+        "_spare",
+        "_tables",
+        "_unapplied",
+        "applied_stamp",
+        "failure",
+        "name",
+        "stamp",
+    )
+
+    def __init__(self, instance: Instance, name: str, sessions: SessionTable, rows_max: int) -> None:
+        self.name: Final = name
+        self._applied: Final = _AppliedRows(instance)
+        self._sessions: Final = sessions
+        self._rows_max: Final = rows_max
+        self._tables = self._new_tables()
+        self._by_number: dict[int, BufferedTable] = {}
+        self.stamp = self.applied_stamp = stamp_of(instance)
+        """The stamp after all effects, and the one that the applied effects should have left."""
+        self._unapplied: Final[deque[tuple[Payload, bytes]]] = deque()
+        """The effects of each call, with the stamp after it."""
+        self._spare = 0
+        """How many applied calls have rows in the buffers."""
+        self._changing: Final[dict[bytes, int]] = {}
+        """By the key of a due call: how many unapplied effects change or remove it."""
+        self._actions: list[tuple[int, bytes, bytes]] = []
+        self._alive: dict[int, None] = {}
+        self.failure = ""
+        """The text of :meth:`log_failure`."""
+        self.sequence, self.served_ms = 0, -1
+
+    def _new_tables(self) -> Tables:
+        return Tables(self._applied, rows_a_command_max=self._rows_max, cache_bytes_max=_CACHE_BYTES)
+
+    # --- For the runner -----------------------------------------------------------------------------
+
+    @property
+    def instance(self) -> Instance:
+        """The state machine's applied state."""
+        return self._applied.instance
+
+    @property
+    def is_applied(self) -> bool:
+        """Whether no effects are left to apply."""
+        return not self._unapplied
+
+    def begin(self, instance: Instance, session: int) -> None:
+        """Prepares for a call. The group's cache may have replaced ``instance`` since the last one."""
+        self._applied.instance = instance
+        if self._spare > max(_SPARE_CALLS, len(self._unapplied)):
+            self._drop_applied()
+        self.session, self.failure = session, ""
+        self._actions, self._alive = [], {}
+        self._tables.begin()
+
+    def _drop_applied(self) -> None:
+        self._tables.close()
+        self._tables, self._by_number, self._spare = self._new_tables(), {}, 0
+        for payload, _ in self._unapplied:
+            self._tables.allow(len(payload.rows))
+            for key, row in payload.rows.items():
+                if row is None:
+                    self.table(key[0]).delete(key[1:])
+                else:
+                    self.table(key[0]).put(key[1:], row)
+
+    def has_exceeded(self) -> bool:
+        """Whether the call has exceeded a limit of rows, even if it caught the error. Raises an error of the
+        store that the call has met."""
+        failure = self._tables.failure
+        if failure is not None and not isinstance(failure, (RowsExceeded, RecursionError)):
+            raise failure
+        return failure is not None
+
+    def start_over(self) -> None:
+        self.has_exceeded()
+        self._tables.rollback()
+        self._tables.begin()
+        self._actions = []
+
+    def add_action(self, action: int, first: bytes = b"", second: bytes = b"") -> None:
+        """Adds an effect to the call; see :class:`Action`."""
+        self._actions.append((action, first, second))
+
+    def payload(self, result: bytes) -> Payload:
+        """Returns the effects of the call."""
+        rows: dict[bytes, bytes | None] = {}
+        for table, key, _ in self._tables.undo:
+            if isinstance(table, BufferedTable):
+                rows[table.prefix + key] = table.overlay[key]
+        return Payload(result, rows, self._actions, list(self._alive))
+
+    def keep(self, payload: Payload, stamp: bytes) -> None:
+        """Lets later calls see the effects of the call."""
+        if payload.rows or payload.actions:
+            self.stamp = stamp
+        self._unapplied.append((payload, self.stamp))
+        self._count_changes(payload, 1)
+
+    def on_applied(self, calls: int) -> None:
+        """Forgets the effects of the oldest calls."""
+        for _ in range(calls):
+            payload, self.applied_stamp = self._unapplied.popleft()
+            self._count_changes(payload, -1)
+        self._spare += calls
+
+    def _count_changes(self, payload: Payload, change: int) -> None:
+        for action, first, _ in payload.actions:
+            if action == Action.DISARM:
+                key = TIMER_KEYS + first
+            elif action == Action.UNHOLD:
+                key = SESSION_KEYS + first
+            elif action == Action.REMOVE_DUE:
+                key = first
+            else:
+                continue
+            count = self._changing.pop(key, 0) + change
+            if count:
+                self._changing[key] = count
+
+    def due_row(self, key: bytes) -> bytes | None:
+        """Returns the row of a due call. None if it is gone, or if unapplied effects may remove it."""
+        return None if key in self._changing else self.instance.table(OWN_TABLE).get(key)
+
+    def close(self) -> None:
+        """Releases the draft's memory without waiting for the garbage collector."""
+        self._tables.close()
+
+    # --- For the state machine ----------------------------------------------------------------------
+
+    @property
+    def primitive(self) -> PrimitiveId:
+        return self.instance.key[1]
+
+    @property
+    def partition(self) -> int:
+        return self.instance.key[2]
+
+    @property
+    def config(self) -> bytes:
+        return self.instance.config
+
+    def table(self, number: int) -> Table:
+        table = self._by_number.get(number)
+        if table is None:
+            table = self._by_number[number] = self._tables.table(bytes((number,)))
+        return table
+
+    def view(self, number: int) -> TableView:
+        return self.table(number)
+
+    def allow(self, rows: int, scanned: int | None = None) -> None:
+        self._tables.allow(rows, scanned)
+
+    def log_failure(self, text: str) -> None:
+        self.failure = text
+
+    def alive(self, session: int) -> bool:
+        is_alive = self._sessions.in_slot(self.instance.key[0], session) is not None
+        if is_alive:
+            self._alive[session] = None
+        return is_alive
+
+    def arm(self, deadline_ms: int, payload: bytes) -> bytes:
+        """The call gets its timer's handle before it has a revision, so the state machine counts them."""
+        self._tables.take(True)
+        self._tables.allow(1, 0)
+        own = self.table(OWN_TABLE)
+        row = own.get(TIMERS_KEY)
+        count = 1 if row is None else U64.unpack(row)[0] + 1
+        own.put(TIMERS_KEY, U64.pack(count))
+        handle = _HANDLE.pack(deadline_ms, _FIRST_TIMER + count) + self.instance.target
+        self.add_action(Action.ARM, handle, payload)
+        return handle
+
+    def disarm(self, handle: bytes) -> None:
+        if len(handle) <= _HANDLE_BYTES_MAX:
+            self.add_action(Action.DISARM, handle)
+
+    def emit(
+        self, kind: int, key: bytes, value: bytes = b"", *, previous: bytes = b"", kept: bool = False
+    ) -> bytes:
+        """Returns no id, since the event gets one only when it is applied."""
+        self._tables.take(True)
+        self.add_action(Action.EMIT, bytes((kind,)) + key, value)
+        return b""
+
+    def hold(self) -> None:
+        if not self.session:
+            raise RuntimeError("only a session can hold something")
+        self._tables.take(True)
+        self.add_action(Action.HOLD)
+
+    def unhold(self, session: int) -> None:
+        self.add_action(Action.UNHOLD, U64.pack(session))
+
+    # --- Only built-in types use the rest of a context ----------------------------------------------
+
+    def ended(self) -> list[int]:
+        _refuse_built_in()
+
+    def event(self, event_id: bytes) -> bytes | None:
+        _refuse_built_in()
+
+    def changes_after(self, revision: int) -> Iterator[tuple[bytes, int]]:
+        _refuse_built_in()
+
+    def defer(self) -> bytes:
+        _refuse_built_in()
+
+    def answer(self, waiter: bytes, result: Result) -> None:
+        _refuse_built_in()
+
+    def hold_again(self, session: int) -> None:
+        _refuse_built_in()
+
+    def use(self) -> bool:
+        _refuse_built_in()
+
+    def release(self, event_id: bytes) -> None:
+        _refuse_built_in()
+
+    def forget(self, revision: int, *, keeps_last: bool = False) -> None:
+        _refuse_built_in()
+
+
+def _refuse_built_in() -> NoReturn:
+    raise TypeError("a draft serves only users' state machines")

@@ -1,0 +1,84 @@
+"""Stores the timers and ended sessions of users' state machines until the leader has run their calls.
+
+A replica notes the state machine when it stores such a call, so a new leader knows of it at once. A reminder
+timer repeats that until no call is left. As in ``failing.py``, this informs a replica after a restart, a
+snapshot, a move or a restore.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from quorate.primitives.host.comparing import is_inert
+from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.effects.records import DUE_KEYS, KEYS_END, OWN_TABLE, PART_KEYS
+from quorate.primitives.host.instances import Instance, Instances
+from quorate.primitives.host.layout import OF_TARGET, HostTimer, target_of
+from quorate.primitives.host.tables import Tables
+from quorate.primitives.wire.records import U32
+
+REMIND_MS: Final = 1000
+SESSION_KEYS: Final = DUE_KEYS + b"\0"
+"""By session number: how many holds the ended session has left."""
+TIMER_KEYS: Final = DUE_KEYS + b"\1"
+"""By handle, and so in the order of their deadlines: the timer's payload."""
+
+
+class DueCalls:
+    """The due calls of a group's state machines."""
+
+    __slots__ = ("_context", "_instances", "_tables", "machines")
+
+    def __init__(self, context: HostContext, tables: Tables, instances: Instances) -> None:
+        self._context: Final = context
+        self._tables: Final = tables
+        self._instances: Final = instances
+        self.machines: Final[dict[Target, None]] = {}
+        """The state machines that may have due calls. Not replicated."""
+
+    def add(self, instance: Instance, key: bytes, row: bytes) -> None:
+        """Stores a due call, unless its state machine is stopped."""
+        if not is_inert(instance):
+            self._context.begin(instance, 0, 0)
+            instance.table(OWN_TABLE).put(key, row)
+            self._note(instance)
+
+    def _note(self, instance: Instance) -> None:
+        self.machines[instance.key] = None
+        self._context.remind(HostTimer.DUE, instance, REMIND_MS)
+
+    def unhold(self, instance: Instance, session: bytes) -> None:
+        """Undoes a hold of a session that has ended. Without holds, ``session_ended`` is not called."""
+        table, key = instance.table(OWN_TABLE), SESSION_KEYS + session
+        row = table.get(key)
+        if row is None:
+            return
+        left = U32.unpack(row)[0] - 1
+        if left:
+            table.put(key, U32.pack(left))
+        else:
+            table.delete(key)
+
+    def first_keys(self, instance: Instance, count: int) -> list[bytes]:
+        """Returns the keys of a state machine's next due calls."""
+        keys: list[bytes] = []
+        for key, _ in islice(instance.table(OWN_TABLE).scan(DUE_KEYS, PART_KEYS), count):
+            keys.append(key)
+        return keys
+
+    def on_reminder(self, payload: bytes) -> None:
+        """Notes a state machine that still has due calls. Also removes the parts of effects whose leader
+        failed before it logged the rest: a leader logs nothing between them, so no timer fires there."""
+        key = target_of(OF_TARGET.unpack(payload)[2])
+        self.machines.pop(key, None)
+        instance = self._instances.find(key)
+        if instance is None:
+            return
+        table = instance.table(OWN_TABLE)
+        for part, _ in table.scan(PART_KEYS, KEYS_END):
+            self._tables.allow(1)
+            table.delete(part)
+        if not is_inert(instance) and self.first_keys(instance, 1):
+            self._note(instance)

@@ -1,0 +1,312 @@
+"""Turns the calls in a leader's queue into effects, just before they enter the log.
+
+The runner guesses which commands the group will accept. It runs only those, and logs the others without
+effects. The group then answers a retry from its deduplication table, and refuses a command that is out of
+order. Nothing here is replicated.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.host.comparing import Comparing
+from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.effects.applying import stamp_of
+from quorate.primitives.host.effects.calling import Calling
+from quorate.primitives.host.effects.drafts import Draft
+from quorate.primitives.host.effects.due import DueCalls
+from quorate.primitives.host.effects.records import HEAD, PART_BYTES, MachineOp, encode_payload, next_stamp
+from quorate.primitives.host.instances import Instance, Instances
+from quorate.primitives.host.layout import target_of
+from quorate.primitives.host.sessions import SessionTable
+from quorate.primitives.host.slots import Slots
+from quorate.primitives.host.tables import Tables
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
+from quorate.primitives.replicated.interruption import WATCHDOG
+from quorate.primitives.replicated.machine import Result
+from quorate.primitives.wire.limits import BATCH_ANSWER_BYTES_MAX
+from quorate.primitives.wire.records import ANSWER_HEADER, Command, CommandBatch, Internal, Record, Type
+
+CALLS_A_ROUND: Final = 256
+ROUND_S: Final = 0.02
+"""After so many calls, or this time, the remaining records wait for the next round."""
+BATCH_S: Final = 0.15
+"""After this time, the remaining calls of a batch are logged without effects, and the client resends them."""
+UNAPPLIED_BYTES_MAX: Final = 8 << 20
+"""While this many bytes of effects are not applied, no call runs."""
+
+
+def is_call(record: Record) -> bool:
+    """Whether a queued record has calls of a user's state machine that have not run."""
+    if type(record) is Command:
+        return record.type == Type.MACHINE and len(record.args) > 0
+    if type(record) is CommandBatch:
+        return record.type == Type.MACHINE and len(record.args[0]) > 0
+    return type(record) is Internal and record.type == Type.MACHINE and record.op == MachineOp.RUN
+
+
+class _Logged(NamedTuple):
+    """A record with effects, on its way through the log."""
+
+    record: Record
+    draft: Draft
+    calls: int
+    size: int
+
+
+class Runner:
+    """Runs the calls of a group's state machines, while this replica leads."""
+
+    def __init__(
+        self,
+        context: HostContext,
+        tables: Tables,
+        instances: Instances,
+        sessions: SessionTable,
+        slots: Slots,
+        *,
+        comparing: Comparing,
+        calling: Calling,
+        due: DueCalls,
+        rows_max: int,
+    ) -> None:
+        self._context: Final = context
+        self._tables: Final = tables
+        self._instances: Final = instances
+        self._sessions: Final = sessions
+        self._owned: Final = slots.epochs
+        self._comparing: Final = comparing
+        self._calling: Final = calling
+        self._due: Final = due
+        self._rows_max: Final = rows_max
+        self._drafts: Final[dict[Target, Draft]] = {}
+        """The state machines that have unapplied effects."""
+        self._logged: Final[deque[_Logged]] = deque()
+        self._logged_bytes = 0
+        self._has_erred = False
+        """Whether some effects were not applied, so that later ones are stale, too."""
+        self._queued_due = 0
+        """How many records of due calls are queued or unapplied."""
+        # The following fields describe the current call of :meth:`run`.
+        self._last: dict[tuple[bytes, int, int], int] = {}
+        """By session id, number and slot: the last sequence number that the group will have consumed."""
+        self._output: list[Record] = []
+        self._now_ms = self._unix_ms = self._calls = 0
+        self._began_s = 0.0
+
+    @property
+    def may_run(self) -> bool:
+        """False while calls must wait for earlier effects to be applied."""
+        return not self._has_erred and self._logged_bytes < UNAPPLIED_BYTES_MAX
+
+    @property
+    def has_due(self) -> bool:
+        """Whether :meth:`take_due` has work."""
+        return len(self._due.machines) > 0 and not self._queued_due
+
+    def clear(self) -> None:
+        """Forgets all effects, since this replica no longer leads."""
+        for draft in self._drafts.values():
+            draft.close()
+        self._drafts.clear()
+        self._logged.clear()
+        self._logged_bytes = self._queued_due = 0
+        self._has_erred = False
+
+    def take_due(self) -> list[Internal]:
+        """Returns the next due calls, as records for the leader's queue. State machines take turns."""
+        records: list[Internal] = []
+        machines = self._due.machines
+        self._tables.begin_query()
+        while machines and len(records) < CALLS_A_ROUND:
+            key = next(iter(machines))
+            del machines[key]
+            instance = self._find(key)
+            if instance is not None and not self._comparing.is_stopped(instance):
+                for name in self._due.first_keys(instance, CALLS_A_ROUND - len(records)):
+                    records.append(Internal(Type.MACHINE, MachineOp.RUN, [instance.target, name], b""))
+        for record in records:
+            machines[target_of(record.args[0])] = None
+        self._queued_due += len(records)
+        return records
+
+    def run(
+        self, queue: Sequence[Record], unapplied: Iterable[Record], now_ms: int, unix_ms: int
+    ) -> list[list[Record]]:
+        """Runs the calls in ``queue``, which follows the ``unapplied`` records of the log, at the log time
+        ``now_ms``. The leader must have applied all entries of previous leaders.
+
+        Returns the records to log in place of each record, in this order and with nothing between them. The
+        last of them gets the answer. The list ends before the first record that must wait.
+        """
+        watchdog = WATCHDOG.get()
+        self._began_s = 0.0 if watchdog is None else watchdog.now_s()
+        self._now_ms, self._unix_ms, self._calls = max(now_ms, self._context.group_time_ms), unix_ms, 0
+        self._last = {}
+        for record in queue:
+            if isinstance(record, (Command, CommandBatch)) and record.type == Type.MACHINE:
+                session = self._sessions.of_client(record.slot, record.session_id, record.number)
+                dedup = None if session is None else session.dedups.get(record.slot)
+                self._last[record.session_id, record.number, record.slot] = 0 if dedup is None else dedup.last
+        for record in unapplied:
+            self._follow(record)
+        prepared: list[list[Record]] = []
+        for record in queue:
+            if not is_call(record):
+                self._follow(record)
+                prepared.append([record])
+                continue
+            if not self.may_run or self._calls >= CALLS_A_ROUND or self._has_taken(ROUND_S):
+                break
+            self._output = []
+            if isinstance(record, Internal):
+                self._run_due(record)
+            elif isinstance(record, (Command, CommandBatch)):
+                self._run_commands(record)
+            prepared.append(self._output)
+        return prepared
+
+    def _has_taken(self, seconds: float) -> bool:
+        watchdog = WATCHDOG.get()
+        return self._calls > 0 and watchdog is not None and watchdog.now_s() - self._began_s > seconds
+
+    def _follow(self, record: Record) -> None:
+        """Notes the sequence numbers that a record will consume."""
+        if not isinstance(record, (Command, CommandBatch)):
+            return
+        key = (record.session_id, record.number, record.slot)
+        last = self._last.get(key)
+        if last is None or is_call(record):
+            return
+        sequence = record.sequence
+        for body in [record.body] if isinstance(record, Command) else record.bodies:
+            if sequence == last + 1 and (body or record.type != Type.MACHINE):
+                last = sequence
+            sequence += 1
+        self._last[key] = last
+
+    def _find(self, key: Target) -> Instance | None:
+        instance = self._instances.find(key) if key[0] in self._owned else None
+        return instance if instance is not None and instance.is_compared else None
+
+    def _caller(self, record: Command | CommandBatch) -> int:
+        """Returns the number by which the slot's rows refer to the record's session, or 0.
+
+        In a slot that has moved here, a session gets that number with its first command. So the leader logs
+        that command without effects, and runs it when the client resends it.
+        """
+        session = self._sessions.of_client(record.slot, record.session_id, record.number)
+        if session is None or self._owned.get(record.slot) != record.epoch:
+            return 0
+        dedup = session.dedups.get(record.slot)
+        if dedup is not None:
+            return dedup.session
+        return 0 if record.slot in self._sessions.moved else session.number
+
+    def _run_commands(self, record: Command | CommandBatch) -> None:
+        instance = self._find((record.slot, record.primitive, record.partition))
+        caller, key = self._caller(record), (record.session_id, record.number, record.slot)
+        arguments: list[Any] = [record.args] if isinstance(record, Command) else record.args
+        bodies = [record.body] if isinstance(record, Command) else record.bodies
+        effects: list[bytes] = []
+        draft: Draft | None = None
+        calls = answered = 0
+        size_before = self._logged_bytes
+        for at in range(len(bodies)):
+            sequence = record.sequence + at
+            is_full = answered > BATCH_ANSWER_BYTES_MAX or self._logged_bytes - size_before > PART_BYTES
+            is_next = sequence == self._last[key] + 1
+            if instance is None or not caller or not is_next or is_full or (at and self._has_taken(BATCH_S)):
+                effects.append(b"")
+                continue
+            draft = self._begin(instance, caller)
+            identity = (record.session_id, record.slot, record.number, sequence)
+            answer = self._calling.run_command(draft, identity, record.op, arguments[at], bodies[at])
+            effects.append(self._keep(draft, answer))
+            self._last[key] = sequence
+            answered += ANSWER_HEADER.size + len(answer[1])
+            calls += 1
+        # The operation stays, since metrics and traces name it.
+        if isinstance(record, Command):
+            self._log(record._replace(args=[], body=effects[0]), draft, calls, size_before)
+        else:
+            self._log(record._replace(args=[[] for _ in bodies], bodies=effects), draft, calls, size_before)
+
+    def _run_due(self, record: Internal) -> None:
+        target, key = record.args
+        instance, size_before = self._find(target_of(target)), self._logged_bytes
+        draft = None if instance is None else self._begin(instance, 0)
+        row = None if draft is None else draft.due_row(key)
+        body = b""
+        if draft is not None and row is not None:
+            body = self._keep(draft, self._calling.run_due(draft, key, row))
+        self._log(
+            Internal(Type.MACHINE, MachineOp.EFFECTS, [target], body), draft, len(body) > 0, size_before
+        )
+
+    def _begin(self, instance: Instance, caller: int) -> Draft:
+        self._calls += 1
+        self._context.begin(instance, 0, 0)
+        self._tables.begin_query()  # The draft counts the rows.
+        draft = self._drafts.get(instance.key)
+        if draft is None:
+            name = self._comparing.name(instance)
+            draft = self._drafts[instance.key] = Draft(instance, name, self._sessions, self._rows_max)
+        draft.level = max(self._context.level_carried, LEVEL_OF_EFFECTS)
+        draft.revision, draft.unix_ms = self._context.revision, self._unix_ms
+        draft.log_time_ms = self._now_ms + (0 if instance.moved is None else instance.moved.offset_ms)
+        draft.begin(instance, caller)
+        return draft
+
+    def _keep(self, draft: Draft, answer: Result) -> bytes:
+        """Ends a call, and returns its effects. Adds the parts of a large payload to the output."""
+        payload, expected = draft.payload(answer[1]), draft.stamp
+        data = encode_payload(payload)
+        stamp = next_stamp(expected, data)
+        draft.keep(payload, stamp)
+        self._logged_bytes += len(data)
+        if len(data) <= PART_BYTES:
+            head: bytes = HEAD.pack(expected, stamp, draft.session, answer[0], 0)
+            return head + data
+        parts = 0
+        for start in range(0, len(data), PART_BYTES):
+            part = data[start : start + PART_BYTES]
+            self._output.append(Internal(Type.MACHINE, MachineOp.PART, [draft.instance.target, parts], part))
+            parts += 1
+        return HEAD.pack(expected, stamp, draft.session, answer[0], parts)
+
+    def _log(self, record: Record, draft: Draft | None, calls: int, size_before: int) -> None:
+        self._output.append(record)
+        if draft is not None and calls:
+            self._logged.append(_Logged(record, draft, calls, self._logged_bytes - size_before))
+        elif draft is not None:
+            self._drop_if_applied(draft)
+
+    def _drop_if_applied(self, draft: Draft) -> None:
+        if draft.is_applied:
+            del self._drafts[draft.instance.key]
+            draft.close()
+
+    def on_applied(self, records: Sequence[Record]) -> None:
+        """Checks the guesses for an entry of this leader that was just applied."""
+        if not self._logged and not self._queued_due:
+            return
+        drafts: dict[Draft, None] = {}
+        for record in records:
+            if type(record) is Internal and record.type == Type.MACHINE and record.op == MachineOp.EFFECTS:
+                self._queued_due -= 1
+            if self._logged and self._logged[0].record is record:
+                logged = self._logged.popleft()
+                self._logged_bytes -= logged.size
+                logged.draft.on_applied(logged.calls)
+                drafts[logged.draft] = None
+        for draft in drafts:
+            instance = self._find(draft.instance.key)
+            if instance is None or stamp_of(instance) != draft.applied_stamp:
+                self._has_erred = True
+            self._drop_if_applied(draft)
+        if not self._logged:
+            self._has_erred = False

@@ -1,0 +1,171 @@
+"""Loads users' state machines for a node that may have to apply log entries below feature level 16.
+
+A machine's module is compiled anew here, with a counter in each loop and function; see
+``legacy/rewriting.py``. Before that, the methods of its machines, and the functions that they use, are
+searched for what would break determinism; see ``legacy/checks.py``.
+"""
+
+from __future__ import annotations
+
+import ast
+import sys
+import warnings
+from collections.abc import Iterable
+from copy import deepcopy
+from importlib import import_module
+from importlib.util import find_spec
+from inspect import getmembers_static
+from pathlib import Path
+from types import ModuleType
+from typing import Final
+
+from quorate.primitives.types.machine.base import ALLOWS_RENAMING, StateMachine, StateTable
+from quorate.primitives.types.machine.constants import find_constants
+from quorate.primitives.types.machine.legacy import steps
+from quorate.primitives.types.machine.legacy.checks import Search
+from quorate.primitives.types.machine.legacy.features import new_feature
+from quorate.primitives.types.machine.legacy.rewriting import counting
+from quorate.primitives.types.machine.legacy.seals import LostAssert, seal_of
+from quorate.primitives.types.machine.loading import (
+    CLASSES,
+    OLD_CLASSES,
+    SOURCES,
+    BadMachine,
+    check_lineage,
+    check_name,
+    check_unique,
+    classes_in,
+    import_failure,
+    is_machine,
+    machine_name,
+    missing_module,
+)
+from quorate.primitives.types.machine.project import project_spec
+from quorate.primitives.types.machine.versions import is_declared
+
+NEW_FEATURES: Final[dict[tuple[str, int], str]] = {}
+"""What each class's timers and hooks need of feature level 14; see ``features.py``."""
+SEALS: Final[dict[tuple[str, int], dict[str, str]]] = {}
+"""Each class's seal; empty for a class without ``version=``. See ``legacy/seals.py``."""
+SEAL_BYTES_MAX: Final = 48 * 1024
+"""A seal must fit into a setting of group 0."""
+
+
+class OldRule(BadMachine):
+    """A class breaks a rule that holds only below feature level 16."""
+
+
+def load_copy(name: str) -> list[str]:
+    """Compiles a private copy of the module ``name``, and registers its state machines for every feature
+    level. Returns their names. Raises :class:`BadMachine`."""
+    check_name(name)
+    module, tree = _compiled(name)
+    found = classes_in(module)
+    for kind in found:
+        if is_declared(kind) and kind.VERSION > 1:
+            _check_module(kind)
+        _check_tables(kind)
+        check_unique(kind)
+        key = (machine_name(kind), kind.VERSION)
+        SEALS[key] = _seal(kind, module, tree) if is_declared(kind) else {}
+        CLASSES[key] = OLD_CLASSES[key] = kind
+        NEW_FEATURES[key] = "" if is_declared(kind) else new_feature(kind)
+    for kind in found:
+        check_lineage(kind, found)
+        find_constants(kind)
+    return sorted({machine_name(kind) for kind in found})
+
+
+def forget(imported: Iterable[str], home: str) -> None:
+    """Undoes the import of the module ``home``, which has ``imported`` these modules, before
+    :func:`load_copy`. Older releases never imported it, and the copy must find its project as they did: for
+    example, pydantic looks the types of fields up in ``sys.modules``."""
+    for name in [one for one in imported if one in sys.modules and project_spec(one, home)]:
+        package, _, attribute = name.rpartition(".")
+        module, names = sys.modules.pop(name), getattr(sys.modules.get(package), "__dict__", {})
+        if names.get(attribute) is module:
+            del names[attribute]
+
+
+def _check_tables(kind: type[StateMachine]) -> None:
+    for name, table in getmembers_static(kind, lambda one: isinstance(one, StateTable)):
+        if table._codec is not None:
+            raise OldRule(f"the table {kind.__name__}.{name} has type=")
+
+
+def _check_module(kind: type[StateMachine]) -> None:
+    """Refuses a class with ``version=`` whose previous version is imported. The inherited methods would run
+    without the rewriting that keeps replicas equal."""
+    for one in kind.__bases__:
+        if is_machine(one) and machine_name(one) == machine_name(kind) and one.__module__ != kind.__module__:
+            raise OldRule(
+                f"{kind.__name__} is in {kind.__module__}, but its previous version is in {one.__module__}: "
+                "move it there, since nodes check only the methods in a class's own module"
+            )
+
+
+def _seal(kind: type[StateMachine], module: ModuleType, tree: ast.Module) -> dict[str, str]:
+    try:
+        seal = seal_of(kind, module, tree)
+    except LostAssert as error:
+        raise OldRule(
+            f"{error} uses assert or __debug__, so {kind.__name__} would have other results on this node: "
+            "start it without PYTHONOPTIMIZE and python -O"
+        ) from None
+    except Exception as error:  # It imports the project's modules.
+        raise OldRule(f"{kind.__name__} uses a module that cannot be imported: {error!r}") from error
+    if len(ascii(seal)) > SEAL_BYTES_MAX:
+        raise OldRule(
+            f"{kind.__name__} reaches {len(seal) - 1} top-level names of its project, too many to check for "
+            "edits: let it use fewer, or install some modules as a library"
+        )
+    return seal
+
+
+def _compiled(name: str) -> tuple[ModuleType, ast.Module]:
+    """A private copy of the module, with counters in its loops and functions, and its source."""
+    try:
+        package = name.rpartition(".")[0]
+        if package:
+            import_module(package)
+        spec = find_spec(name)
+    except ImportError as error:
+        raise BadMachine(f"the module {name} cannot be imported: {error}") from error
+    if spec is None or spec.origin is None or not spec.origin.endswith(".py"):
+        raise missing_module(name)
+    path = Path(spec.origin)
+    tree = _parsed(path, name)
+    module = ModuleType(name)
+    module.__file__, module.__package__, module.__spec__ = str(path), package, spec
+    vars(module)["__steps__"] = steps
+    steps.begin()  # The module may call its own functions.
+    code = compile(counting(deepcopy(tree)), str(path), "exec", dont_inherit=True)
+    is_new = sys.modules.setdefault(name, module) is module  # Dataclasses look there for their module.
+    token = ALLOWS_RENAMING.set(True)
+    try:
+        exec(code, vars(module))
+    except Exception as error:
+        raise import_failure(name, error) from error
+    finally:
+        ALLOWS_RENAMING.reset(token)
+        if is_new:
+            del sys.modules[name]
+    return module, tree
+
+
+def _parsed(path: Path, module: str) -> ast.Module:
+    """The source of a module. Raises :class:`BadMachine` for what would break determinism."""
+    try:
+        search = Search(path, module)
+    except (SyntaxError, ValueError) as error:
+        line = f", line {error.lineno}" if isinstance(error, SyntaxError) else ""
+        raise BadMachine(f"{path}{line}: {getattr(error, 'msg', error)}") from error
+    problems = sorted(search.problems())
+    if problems:
+        line_number, text = problems[0]
+        more = f" ({len(problems) - 1} more)" if len(problems) > 1 else ""
+        raise OldRule(f"{path}, line {line_number}: {text}{more}")
+    for place, line_number, text in sorted(search.doubts()):
+        warnings.warn_explicit(text, UserWarning, str(place), line_number)
+    SOURCES.add(str(path))
+    return search.tree

@@ -1,4 +1,0 @@
-"""Reads the source of state machines whose classes lack ``version=``, and guesses what they mean.
-
-These guesses decide what old log entries do. So this folder is frozen: neither correct nor extend them.
-"""

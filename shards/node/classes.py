@@ -1,0 +1,124 @@
+"""Loads a process's state machines, in the way that its cluster's feature level needs.
+
+From level 16 on, a module is imported as usual, and may be edited. But every replica runs the calls in older
+log entries. While a node can meet such a call, it runs a checked copy of each module in place of the import,
+and compares seals; see ``shards/replica/system/seals.py``. It keeps that copy until it restarts.
+
+A node with an empty store learns the level only from the cluster. So it imports first, and may switch later.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from quorate.primitives.host.applier import stored_level
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
+from quorate.primitives.types.machine.legacy.entry import SEALS, OldRule, forget, load_copy
+from quorate.primitives.types.machine.loading import CLASSES, BadMachine, known_versions, load
+from quorate.primitives.types.machine.versions import is_declared
+from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.raftgroup.types import Index
+from quorate.shards.logs import log
+from quorate.shards.replica.group.log_cut import begins_below_effects
+from quorate.shards.replica.interfaces.store import Store
+from quorate.shards.replica.system.seals import ALL, OwnSeals, objection_to_seals
+from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.runtime.process.config import StartError
+
+_RAISE_LEVEL: Final = (
+    f"This rule ends at feature level {LEVEL_OF_EFFECTS}: run the previous code on all nodes of this "
+    "release, then `quorate cluster upgrade`, and deploy the change afterwards"
+)
+_CATCH_UP: Final = (
+    "This node may still have to run calls from before `quorate cluster upgrade`: start it once with the "
+    "previous code, and repeat that command, or replace the node with an empty one"
+)
+
+
+class Classes:
+    """The modules of ``--machine`` in one process. Its methods raise :class:`StartError`."""
+
+    def __init__(self, modules: Sequence[str] = (), reseal: Sequence[str] = ()) -> None:
+        self._modules: Final = modules
+        self._reseal: Final = reseal
+        self.seals: Final = OwnSeals({}, [])
+        """Empty until :meth:`load_copies` fills it."""
+        self._imported: list[str] | None = None
+        """The modules that :meth:`load` has added to the process."""
+
+    def load(self) -> None:
+        """Imports the modules, unless they are loaded in either way."""
+        if self._modules and self._imported is None and not self.seals.seals:
+            before = set(sys.modules)
+            self._load_each(load, "")
+            self._imported = [name for name in sys.modules if name not in before]
+        self._check_reseal()
+
+    def load_copies(self, remedy: str = _RAISE_LEVEL) -> None:
+        """Loads the checked copies that log entries below feature level 16 need."""
+        if not self._modules or self.seals.seals:
+            return
+        for module in self._modules:
+            forget(self._imported or (), module)
+        self._load_each(load_copy, remedy)
+        self._check_reseal()
+        self.seals.seals.update(
+            {f"{name}:{version}": SEALS[name, version] for name, version in sorted(SEALS)}
+        )
+        self.seals.resealed.extend(self.seals.seals if ALL in self._reseal else self._reseal)
+        if self._reseal:
+            log.warning(
+                "this node accepts edits: remove --reseal once all nodes run them",
+                versions=self.seals.resealed,
+            )
+
+    def prepare(self, state: ClusterState | None, stores: Iterable[Store]) -> None:
+        """Loads the modules for a member of the cluster in ``state``, and refuses edits that could change
+        the effect of a log entry. ``state`` is None if the node does not know its cluster yet."""
+        if state is None or not self._modules:
+            self.load()
+        elif state.level < LEVEL_OF_EFFECTS or any(map(_has_old_entries, stores)):
+            remedy = _RAISE_LEVEL if state.level < LEVEL_OF_EFFECTS else _CATCH_UP
+            self.load_copies(remedy)
+            if objection := objection_to_seals(state, self.seals):
+                raise StartError(f"{objection}. {remedy}")
+        else:
+            self.load()
+
+    def _load_each(self, load_module: Callable[[str], object], remedy: str) -> None:
+        for module in self._modules:
+            try:
+                load_module(module)
+            except OldRule as error:
+                raise StartError(f"--machine {module}: {error}. {remedy}") from error
+            except BadMachine as error:
+                raise StartError(f"--machine {module}: {error}") from error
+        for name, versions in known_versions().items():
+            if not is_declared(CLASSES[name, versions[-1]]):
+                log.info(
+                    f"the class {name} has no version=, so its rows are copies, and Quorate guesses which "
+                    "`upgraded` to run: derive its next version with version= to end both"
+                )
+
+    def _check_reseal(self) -> None:
+        versions = known_versions() if self._modules else {}
+        loaded = [f"{name}:{version}" for name in versions for version in versions[name]]
+        for key in self._reseal:
+            if key != ALL and key not in loaded:
+                known = f"one of {', '.join(loaded)}" if loaded else "its module with --machine"
+                raise StartError(f"--reseal {key}: no such class and version is loaded; name {known}")
+
+
+def _has_old_entries(store: Store) -> bool:
+    """Whether a replica in the store may still have to apply entries below feature level 16."""
+    for stored in store.replicas():
+        group = stored.identity.group
+        level = LEVEL_OF_EFFECTS if group == SYSTEM_GROUP else stored_level(store.state(group, stored.epoch))
+        # A new replica has no level. If its log is empty, it starts from a snapshot or a newer entry.
+        if level < LEVEL_OF_EFFECTS and (
+            level or begins_below_effects(store.log(group), Index(stored.applied + 1))
+        ):
+            return True
+    return False

@@ -1,0 +1,110 @@
+"""Cuts the entries that a replica's written state covers from its log."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import level_of_entry
+from quorate.raftgroup.types import EntryKind, Index, LogReader
+from quorate.shards.replica.group.applying import Applying
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import Batch
+
+CUT_MIN: Final = 64
+"""The log is cut only if this removes more than this many entries, or more than ``log_tail_entries`` if that
+is smaller. A log with too many bytes is cut in any case."""
+SIZES_MAX: Final = 4096
+"""The most flushes for which :class:`LogCut` remembers the size of the log."""
+
+
+def begins_below_effects(log: LogReader, first: Index) -> bool:
+    """Whether the entries of a log from ``first`` on begin below feature level 16. Levels only rise."""
+    for index in range(first, log.last_index() + 1):
+        entry = log.entries(Index(index), Index(index + 1), 0)[0]
+        if entry.kind == EntryKind.NORMAL:
+            return level_of_entry(entry.data) < LEVEL_OF_EFFECTS
+    return False
+
+
+class LogCut:
+    """Compacts one group's log: deletes the entries whose effects are in the stored state, except for a
+    bounded tail.
+
+    The tail lets a follower that lags or was briefly away catch up without a snapshot. A leader keeps more
+    than the tail, up to ``log_held_bytes``, while a connected follower still needs the entries. That includes
+    the entries after a snapshot that is being sent; otherwise the follower would need another snapshot at
+    once.
+
+    From feature level 16 on, a node with users' state machines keeps no tail that has older entries. Every
+    replica runs the calls in those, so a new replica with an edited class would get other results.
+    """
+
+    __slots__ = ("_applying", "_group", "_is_new", "_log", "_sizes")
+
+    def __init__(self, group: GroupId, log: LogReader, applying: Applying) -> None:
+        self._group: Final = group
+        self._log: Final = log
+        self._applying: Final = applying
+        self._sizes: list[tuple[Index, int]] = []
+        """For each flush of the state: the applied index, and the total bytes of entries applied by then."""
+        self._is_new = False
+        """Whether the log and the stored state are known to have left the levels below 16 for good."""
+
+    @property
+    def has_old_entries(self) -> bool:
+        """Whether the log begins below feature level 16, or the stored state is from before that level."""
+        if self._is_new:
+            return False
+        level = self._applying.flushed_level
+        is_old = 0 < level < LEVEL_OF_EFFECTS or begins_below_effects(self._log, self._log.first_index())
+        self._is_new = not is_old and level >= LEVEL_OF_EFFECTS
+        return is_old
+
+    def cut(self, batch: Batch, settings: EngineSettings, needed: Index | None) -> None:
+        """Adds the deletion of old log entries to ``batch``, if the flushed state already contains their
+        changes. That flush may be in the same batch.
+
+        On a leader, ``needed`` is the last index that all connected followers have, or will have from a
+        snapshot. Later entries are kept, up to ``settings.log_held_bytes``. On a follower, ``needed`` is
+        None.
+        """
+        written, total = self._applying.flushed_index, self._applying.flushed_bytes
+        sizes = self._sizes
+        if (not sizes or sizes[-1][0] != written) and len(sizes) < SIZES_MAX:
+            sizes.append((written, total))
+        index = max(written - settings.log_tail_entries, self._index_at(total - settings.log_tail_bytes))
+        first = self._log.first_index()
+        # A whole log would bring a new replica its data without a snapshot, and so without a claim.
+        is_whole = first == 1 and total > settings.unclaimed_bytes
+        if is_whole:
+            index = max(index, min(written, CUT_MIN))
+        is_outdated = (
+            len(settings.machines) > 0
+            and self._group != SYSTEM_GROUP
+            and self._applying.flushed_level >= LEVEL_OF_EFFECTS
+            and self.has_old_entries
+        )
+        if is_outdated:
+            index = written
+        if needed is not None and needed < index:
+            index = max(needed, self._index_at(total - settings.log_held_bytes))
+        # A log with this many bytes is cut even if it has few entries.
+        is_large = is_whole or self._index_at(total - 2 * settings.log_tail_bytes) >= first
+        if index < first + (0 if is_large or is_outdated else min(CUT_MIN, settings.log_tail_entries)):
+            return
+        while len(sizes) > 1 and sizes[1][0] <= index:
+            del sizes[0]
+        batch.cut_log(self._group, Index(index), self._log.term(Index(index)))
+
+    def _index_at(self, total: int) -> int:
+        """Converts a position in the log from bytes to an index. ``total`` counts the bytes of entries
+        applied since this replica started. Returns the applied index of the last flush at or before that
+        position; 0 if no such flush is known."""
+        latest = 0
+        for index, applied_bytes in self._sizes:
+            if applied_bytes > total:
+                break
+            latest = index
+        return latest

@@ -1,0 +1,102 @@
+"""Lets a leader run the queued calls of users' state machines; see ``primitives/host/effects/``."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.host.effects.records import MARK
+from quorate.primitives.host.effects.runner import is_call
+from quorate.primitives.host.levels import Levels
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import encode_internal, encode_request
+from quorate.shards.replica.group.applying import Applying
+from quorate.shards.replica.group.leadership import Leadership
+from quorate.shards.replica.group.proposals import Proposal, Proposals
+from quorate.shards.replica.interfaces.requests import NO_REPLY
+
+
+class MachineCalls:
+    """Replaces the calls in one group's queue of proposals with their effects."""
+
+    __slots__ = ("_applying", "_is_marked", "_is_system", "_leadership", "_levels", "_proposals")
+
+    def __init__(
+        self, group: GroupId, leadership: Leadership, applying: Applying, proposals: Proposals, levels: Levels
+    ) -> None:
+        self._is_system: Final = group == SYSTEM_GROUP
+        self._leadership: Final = leadership
+        self._applying: Final = applying
+        self._proposals: Final = proposals
+        self._levels: Final = levels
+        self._is_marked = self._is_system
+        """Whether the group has an entry of feature level 16, or this leader has queued one."""
+
+    @property
+    def has_work(self) -> bool:
+        """Whether this leader needs another round for :meth:`run`."""
+        if self._levels.cluster < LEVEL_OF_EFFECTS or not self._has_inherited:
+            return False
+        applier = self._applying.opened
+        if applier is not None and applier.runner.may_run and applier.takes_effects:
+            return self._proposals.waiting > 0 or applier.runner.has_due
+        return self._must_mark
+
+    @property
+    def _has_inherited(self) -> bool:
+        return self._leadership.has_inherited(self._applying.applied)
+
+    @property
+    def _must_mark(self) -> bool:
+        """Whether the group needs an entry that ends its older levels, even if no client writes. Until then,
+        a node that starts could still meet calls that every replica runs, and so refuses edited classes."""
+        return not self._is_marked and self._applying.level < LEVEL_OF_EFFECTS and self._applying.revision > 0
+
+    def clear(self) -> None:
+        """Forgets the unapplied effects, since this replica no longer leads."""
+        self._is_marked = self._is_system
+        if self._applying.opened is not None:
+            self._applying.opened.runner.clear()
+
+    def run(self, log_time_ms: int, *, may_run: bool) -> None:
+        """Runs the queued and the due calls, as far as one round allows, and makes the rest of the queue
+        wait. Without ``may_run``, all calls wait."""
+        if self._levels.cluster < LEVEL_OF_EFFECTS:
+            return
+        proposals, applier = self._proposals, self._applying.opened
+        if self._must_mark and self._has_inherited:
+            self._is_marked = True
+            proposals.add(encode_internal(MARK), MARK, NO_REPLY)
+        # Otherwise calls enter the log as they are. The group refuses them, and their clients resend them.
+        if applier is None or not applier.takes_effects or not applier.has_compared:
+            return
+        may_run = may_run and self._has_inherited
+        if may_run and applier.runner.has_due:
+            for due in applier.runner.take_due():
+                proposals.add(b"", due, NO_REPLY)
+        queue = list(proposals)
+        first = 0
+        while first < len(queue) and not is_call(queue[first][1]):
+            first += 1
+        proposals.waiting = len(queue) - first
+        if not proposals.waiting:
+            return
+        proposals.keep_order()  # Effects that overtake others are stale.
+        if not may_run or not applier.runner.may_run:
+            return
+        replacements = applier.runner.run(
+            [record for _, record, _ in queue],
+            [record for record, _ in self._applying.waiters.unapplied()],
+            log_time_ms,
+            applier.unix_ms(),
+        )
+        prepared: list[Proposal] = []
+        for at, records in enumerate(replacements):
+            data, queued, origin = queue[at]
+            for part in records[:-1]:
+                prepared.append((encode_request(part), part, NO_REPLY))
+            prepared.append(
+                (data if records[-1] is queued else encode_request(records[-1]), records[-1], origin)
+            )
+        proposals.waiting = len(queue) - len(replacements)
+        proposals.replace(prepared + queue[len(replacements) :])
