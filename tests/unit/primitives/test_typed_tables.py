@@ -1,0 +1,189 @@
+"""Tables with ``type=``, and typed arguments, results and events."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, field
+from decimal import Decimal
+from uuid import UUID, uuid4
+
+import pytest
+
+import quorate
+import quorate.testing
+
+
+class State(enum.Enum):
+    OPEN = "open"
+    PAID = "paid"
+
+
+@dataclass
+class Order:
+    price: Decimal
+    state: State = State.OPEN
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass
+class TaggedOrder(Order):
+    tag: UUID = field(default_factory=uuid4)
+
+
+@dataclass
+class OrderInCents:
+    cents: int
+
+
+NO_NOTES: list[str] = []
+
+
+class Shop(quorate.StateMachine, version=1):
+    orders = quorate.StateTable(type=Order)
+    plain = quorate.StateTable()
+
+    @quorate.command
+    def place(self, number, price):
+        self.orders[number] = Order(Decimal(price), notes=NO_NOTES)
+        self.orders[number].notes.append(f"placed {number}")
+
+    @quorate.command
+    def pay_all(self):
+        for order in self.orders.values():
+            order.state = State.PAID
+        self.emit("paid", self.orders[1])
+        return self.orders.values()
+
+    @quorate.command
+    def read(self, number):
+        return self.orders[number]
+
+    @quorate.command
+    def spoil(self, number):
+        self.orders[number].price = "free"
+
+    @quorate.command
+    def store_untyped(self):
+        self.plain[1] = Order(Decimal(1))
+
+    @quorate.query
+    def echo(self, *arguments):
+        return list(arguments)
+
+
+@pytest.fixture
+def shop():
+    shop = quorate.testing.machine(Shop)
+    shop.call("place", 1, "1.50")
+    return shop
+
+
+def test_typed_rows_write_back_and_leave_in_their_plain_form(shop):
+    shop.call("place", 2, "3")
+    first = {"price": "1.50", "state": "paid", "notes": ["placed 1"]}
+    assert shop.call("pay_all") == [first, {"price": "3", "state": "paid", "notes": ["placed 2"]}]
+    assert shop.events == [("paid", first)]
+    assert shop.call("read", 1) == first
+
+
+def test_arguments_arrive_in_their_plain_form(shop):
+    assert shop.ask("echo", Order(Decimal(2)), UUID(int=0), {2, 1}, State.PAID) == [
+        {"price": "2", "state": "open", "notes": []},
+        str(UUID(int=0)),
+        [1, 2],
+        "paid",
+    ]
+
+
+def test_a_row_that_no_longer_fits_its_type_fails_the_call(shop):
+    with pytest.raises(quorate.QuorateError, match=r"in self\.orders\[1\], the value cannot be stored"):
+        shop.call("spoil", 1)
+    assert shop.call("read", 1)["price"] == "1.50"
+
+
+def test_a_table_without_a_type_names_that_remedy(shop):
+    with pytest.raises(quorate.QuorateError, match="declare its table with type="):
+        shop.call("store_untyped")
+
+
+def test_a_row_that_was_only_read_is_not_stored_with_a_new_field(shop):
+    class Tagged(Shop, version=2):
+        orders = quorate.StateTable(type=TaggedOrder)
+
+        def from_1(self):
+            pass
+
+    shop.kind = Tagged
+    assert shop.call("read", 1)["tag"] != shop.call("read", 1)["tag"]
+    shop.call("pay_all")
+    assert shop.call("read", 1)["tag"] == shop.call("read", 1)["tag"]
+
+
+def test_a_conversion_reads_the_previous_type_through_super(shop):
+    class InCents(Shop, version=2):
+        orders = quorate.StateTable(type=OrderInCents)
+
+        def from_1(self):
+            for number, order in super().orders.items():
+                self.orders[number] = OrderInCents(int(100 * order.price))
+
+    shop.kind = InCents
+    assert shop.call("read", 1) == {"cents": 150}
+
+
+def test_a_row_of_another_form_is_named_with_the_remedy(shop):
+    class Unconverted(Shop, version=2):
+        orders = quorate.StateTable(type=OrderInCents)
+
+        def from_1(self):
+            pass
+
+    shop.kind = Unconverted
+    with pytest.raises(quorate.QuorateError, match=r"self\.orders\[1\] cannot be read.*cents.*a default"):
+        shop.call("read", 1)
+
+
+@pytest.mark.slow
+def test_pydantic_models_write_back():
+    import pydantic
+
+    class User(pydantic.BaseModel):
+        id: UUID = pydantic.Field(default_factory=uuid4)
+        roles: set[str] = set()
+
+    class Users(quorate.StateMachine, version=1):
+        users = quorate.StateTable(type=User)
+
+        @quorate.command
+        def grant(self, fields, role):
+            user = self.users.setdefault(fields["id"], User.model_validate(fields))
+            user.roles.add(role)
+            return user
+
+    users, ann = quorate.testing.machine(Users), User()
+    users.call("grant", ann, "b")
+    assert users.call("grant", ann, "a") == {"id": str(ann.id), "roles": ["a", "b"]}
+
+
+def test_another_class_cannot_give_a_table_a_second_name():
+    with pytest.raises(TypeError, match=r"Renamed\.sales is a second name for the table Shop\.orders"):
+
+        class Renamed(Shop, version=2):
+            sales = Shop.orders
+
+            def from_1(self):
+                pass
+
+    assert Shop.orders.name == "orders"
+
+
+def test_two_names_in_one_class_still_share_their_rows():
+    class Twice(quorate.StateMachine, version=1):
+        first = second = quorate.StateTable()
+
+        @quorate.command
+        def copy(self):
+            self.first["a"] = 1
+            return self.second["a"]
+
+    assert quorate.testing.machine(Twice).call("copy") == 1

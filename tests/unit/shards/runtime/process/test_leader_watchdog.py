@@ -1,0 +1,88 @@
+"""The watchdog ends a call that only the leader runs, in any thread, and refuses its resends."""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted, shielded
+from quorate.shards.runtime.process import machine_watchdog
+from quorate.shards.runtime.process.machine_watchdog import watching_machines
+
+
+@pytest.fixture(autouse=True)
+def short_limits(monkeypatch):
+    monkeypatch.setattr(machine_watchdog, "LEADER_CALL_S", 0.05)
+    monkeypatch.setattr(machine_watchdog, "LEADER_CALL_MIN_S", 0.03)
+
+
+def run(function, identity=1):
+    call = Call("shop", "Shop", 1, 1, 0)
+    call.identity = identity
+    return WATCHDOG.get().run(call, function)
+
+
+def compute_for_ever():
+    while True:
+        pass
+
+
+def sleep_for_ever():
+    while True:
+        time.sleep(0.01)
+
+
+def in_main_thread(function):
+    function()
+
+
+def in_other_thread(function):
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(function).result()
+
+
+@pytest.mark.parametrize("place", [in_main_thread, in_other_thread])
+@pytest.mark.parametrize("endless", [compute_for_ever, sleep_for_ever])
+def test_an_endless_call_is_interrupted_and_its_resend_does_not_run(place, endless):
+    def scenario():
+        runs = []
+        with watching_machines([], handles_signals=True):
+            with pytest.raises(Interrupted) as interrupted:
+                run(endless)
+            assert endless.__name__ in [entry.name for entry in interrupted.traceback]
+            with pytest.raises(Interrupted):
+                run(lambda: runs.append("resend"))
+            run(lambda: runs.append("other"), identity=2)
+        assert runs == ["other"]
+
+    place(scenario)
+
+
+@pytest.mark.parametrize("place", [in_main_thread, in_other_thread])
+def test_the_hosts_code_is_never_interrupted_halfway(place):
+    steps = []
+
+    @shielded
+    def use_tables():
+        steps.append("began")
+        for _ in range(60):
+            time.sleep(0.01)
+        steps.append("ended")
+
+    def scenario():
+        with watching_machines([], handles_signals=True), pytest.raises(Interrupted):
+            run(lambda: (use_tables(), compute_for_ever()))
+
+    place(scenario)
+    assert steps == ["began", "ended"]
+
+
+def test_a_call_that_may_have_deposed_its_leader_twice_is_refused(monkeypatch):
+    monkeypatch.setattr(machine_watchdog, "LEADER_CALL_S", 60)
+    monkeypatch.setattr(machine_watchdog, "DEPOSING_S", 0)
+    with watching_machines([], handles_signals=True):
+        assert [run(lambda: "done") for _ in range(2)] == ["done"] * 2
+        with pytest.raises(Interrupted):
+            run(lambda: "done")
