@@ -317,6 +317,11 @@ class SessionTable:
         moved = self.moved.get(slot)
         return self.alive.get(number) if moved is None else _with_dedup(moved.alive.get(number), slot)
 
+    def is_alive_in(self, slot: int, number: int) -> bool:
+        """Whether :meth:`in_slot` would find a session. This loads nothing, so it may be interrupted."""
+        moved = self.moved.get(slot)
+        return number in (self.alive if moved is None else moved.alive)
+
     def ended_in(self, slot: int) -> list[int]:
         """Returns the ended sessions whose grants and waiting calls in ``slot`` may not be cleaned up yet.
         They are given as the session numbers that the slot's rows use, in ascending order."""

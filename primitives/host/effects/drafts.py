@@ -110,12 +110,13 @@ class Draft(Context):
         """Prepares for a call. The group's cache may have replaced ``instance`` since the last one."""
         self._applied.instance = instance
         if self._spare > max(_SPARE_CALLS, len(self._unapplied)):
-            self._drop_applied()
+            self._rebuild()
         self.session, self.failure = session, ""
         self._actions, self._alive = [], {}
         self._tables.begin()
 
-    def _drop_applied(self) -> None:
+    def _rebuild(self) -> None:
+        """Replaces the tables with ones that have only the unapplied effects in their buffers."""
         self._tables.close()
         self._tables, self._by_number, self._spare = self._new_tables(), {}, 0
         for payload, _ in self._unapplied:
@@ -136,7 +137,10 @@ class Draft(Context):
 
     def start_over(self) -> None:
         self.has_exceeded()
-        self._tables.rollback()
+        try:
+            self._tables.rollback()
+        except KeyError:  # The call has reached Python's limit of recursion in the middle of a write.
+            self._rebuild()
         self._tables.begin()
         self._actions = []
 
@@ -148,7 +152,7 @@ class Draft(Context):
         """Returns the effects of the call."""
         rows: dict[bytes, bytes | None] = {}
         for table, key, _ in self._tables.undo:
-            if isinstance(table, BufferedTable):
+            if isinstance(table, BufferedTable) and key in table.overlay:  # See start_over.
                 rows[table.prefix + key] = table.overlay[key]
         return Payload(result, rows, self._actions, list(self._alive))
 
@@ -218,7 +222,7 @@ class Draft(Context):
         self.failure = text
 
     def alive(self, session: int) -> bool:
-        is_alive = self._sessions.in_slot(self.instance.key[0], session) is not None
+        is_alive = self._sessions.is_alive_in(self.instance.key[0], session)
         if is_alive:
             self._alive[session] = None
         return is_alive

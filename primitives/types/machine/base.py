@@ -50,6 +50,8 @@ _HAS_DEADLINE: Final = b"\0"
 """Begins a timer's payload if its Unix deadline comes before the list of its method and arguments."""
 COMMAND: Final = "command"
 QUERY: Final = "query"
+INHERITED: Final = frozenset(("after", "cancel", "emit", "hold", "is_alive", "now_ms", "session", "unhold"))
+"""The names that ``StateMachine`` offers to its subclasses."""
 ALLOWS_RENAMING: Final = ContextVar("allows_renaming", default=False)
 """Whether a second name for a table renames it, as log entries below feature level 16 need."""
 

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
+import warnings
 from collections.abc import Mapping
+from contextlib import suppress
 from importlib import import_module
 from traceback import extract_tb
 from types import ModuleType
 from typing import Final, TypeGuard
 
-from quorate.primitives.types.machine.base import StateMachine
+from quorate.primitives.types.machine.base import INHERITED, StateMachine
 from quorate.primitives.types.machine.constants import find_constants
 from quorate.primitives.types.machine.versions import is_declared
 
@@ -105,7 +108,24 @@ def check_lineage(kind: type[StateMachine], others: list[type[StateMachine]]) ->
             )
 
 
+def _check_overrides(kind: type[StateMachine]) -> None:
+    """Objects to a class that replaces a part of :class:`StateMachine`, unless it shows that it knows."""
+    try:
+        inspect.signature(kind).bind(None)
+    except TypeError:
+        text = "a machine is made anew for each call: instead of __init__, declare tables"
+        raise BadMachine(f"{kind.__name__} has an __init__, but {text}") from None
+    for name in sorted(INHERITED.intersection(vars(kind))):
+        source = ""
+        with suppress(OSError, TypeError):  # Without its source, the class gets no warning.
+            source = inspect.getsource(kind)
+        if source and f"super().{name}" not in source and f"StateMachine.{name}" not in source:
+            text = f"{kind.__name__}.{name} replaces quorate.StateMachine.{name}, also in self.{name}"
+            warnings.warn(f"{text}: rename it, or write super().{name} for the original", stacklevel=2)
+
+
 def _add(kind: type[StateMachine]) -> None:
+    _check_overrides(kind)
     CLASSES[machine_name(kind), kind.VERSION] = kind
     SOURCES.add(str(getattr(sys.modules.get(kind.__module__), "__file__", "")))
     find_constants(kind)

@@ -27,6 +27,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from time import monotonic, thread_time
+from traceback import clear_frames
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import InvariantViolation
@@ -99,6 +100,14 @@ class _Running(NamedTuple):
     """The watchdog's thread holds it while it raises an exception in the call."""
 
 
+class _SlowCall(NamedTuple):
+    """A leader's call that may have caused an election."""
+
+    ended_s: float
+    refusal: Interrupted | None
+    """The error for its resends, whose traceback may show the slow line. None if it may run once more."""
+
+
 class _Stopwatch:
     """Measures a call, which may take ``limit_s``, but gets at least ``least_s`` of CPU time."""
 
@@ -135,8 +144,8 @@ class _Watchdog:
         rehearsals, one for the calls that only a leader runs, and one for other commands in each group."""
         self._interrupted: dict[tuple[str, int], float] = {}
         """By the ``_identity`` of a call: when it was interrupted."""
-        self._slow: dict[object, tuple[int, float]] = {}
-        """By the ``identity`` of a leader's slow call: how often it may run again, and when it last ran."""
+        self._slow: dict[object, _SlowCall] = {}
+        """The leader's recent slow calls, by their ``identity``."""
         # The handlers stay, since other nodes of this process may need them. Only calls set the timers.
         self._interrupts: Final = is_main and _is_free(signal.SIGVTALRM, signal.ITIMER_VIRTUAL)
         if self._interrupts:
@@ -181,22 +190,22 @@ class _Watchdog:
                 self._debts[key] = (debt_s + min(stopwatch.taken_s, CALL_S), _repaid_s(call))
 
     def _run_on_leader(self, call: Call, function: Callable[[], Any]) -> Any:
-        runs_left, ran_s = self._slow.get(call.identity, (2, 0.0))
-        began_s = monotonic()
-        if not runs_left and began_s < ran_s + RETRIED_S:
-            raise Interrupted
+        slow, began_s = self._slow.get(call.identity), monotonic()
+        if slow is not None and slow.refusal is not None and began_s < slow.ended_s + RETRIED_S:
+            raise slow.refusal
         key = (call.kind, "leader")
         debt_s = self._debt_s(key, call)
         limit_s = LEADER_CALL_S if debt_s < DEBT_S else LEADER_CALL_MIN_S
         try:
             value = self._time(call, function, _Stopwatch(limit_s, limit_s), OVERDUE_FACTOR * limit_s)
-        except Interrupted:
-            self._note_slow(call, 0)
+        except Interrupted as interruption:
+            clear_frames(interruption.__traceback__)  # Their variables may be large.
+            self._note_slow(call, interruption)
             if limit_s == LEADER_CALL_S:  # Otherwise the debt could keep ordinary calls failing for ever.
                 self._debts[key] = (debt_s + min(monotonic() - began_s, CALL_S), _repaid_s(call))
             raise
         if monotonic() - began_s >= DEPOSING_S:
-            self._note_slow(call, max(0, runs_left - 1))
+            self._note_slow(call, None if slow is None else Interrupted())
         return value
 
     def _debt_s(self, key: tuple[str, object], call: Call) -> float:
@@ -229,10 +238,10 @@ class _Watchdog:
             raise call.interruption or Interrupted()
         return value
 
-    def _note_slow(self, call: Call, runs_left: int) -> None:
+    def _note_slow(self, call: Call, refusal: Interrupted | None) -> None:
         now_s = monotonic()
-        self._slow = {key: noted for key, noted in self._slow.items() if now_s < noted[1] + RETRIED_S}
-        self._slow[call.identity] = runs_left, now_s
+        self._slow = {key: noted for key, noted in self._slow.items() if now_s < noted.ended_s + RETRIED_S}
+        self._slow[call.identity] = _SlowCall(now_s, refusal)
 
     def _note_interrupted(self, call: Call) -> None:
         now_s = monotonic()

@@ -12,6 +12,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from quorate.primitives.types.machine.base import INHERITED
+
 Definition = ast.ClassDef | ast.FunctionDef
 
 _MODULES: Final = frozenset(
@@ -139,8 +141,6 @@ _CHANGING: Final = frozenset(
 """Methods that change a list, dict or set."""
 _ORDERING: Final = frozenset(("enumerate", "iter", "list", "map", "reversed", "tuple", "zip"))
 """These keep the order of a set."""
-_INHERITED: Final = frozenset(("after", "cancel", "emit", "hold", "is_alive", "now_ms", "session", "unhold"))
-"""The names that ``StateMachine`` offers to its subclasses."""
 _INTERNAL: Final = frozenset(("_context", "_reads", "_view"))
 """The names that ``StateMachine`` uses itself, and that a subclass may choose by accident."""
 
@@ -296,7 +296,7 @@ class Search:
             return
         source = ast.unparse(root)
         for node in root.body:
-            for name in _INHERITED.intersection(_stored([node])):
+            for name in INHERITED.intersection(_stored([node])):
                 if f"super().{name}" not in source and f"StateMachine.{name}" not in source:
                     text = f"{root.name}.{name} replaces quorate.StateMachine.{name}, also in self.{name}"
                     yield node.lineno, f"{text}: rename it, or write super().{name} for the original"

@@ -97,7 +97,7 @@ class Drawing(quorate.StateMachine, version=1):
 
     @quorate.command
     def descend(self):
-        self.rows.get(uuid.uuid4().hex)
+        self.rows[uuid.uuid4().hex] = next(iter(self.rows), None)
         self.descend()
 
     def session_ended(self, session):
