@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from quorate.bench.verify.world.clock import Seed
 from quorate.bench.verify.world.outcomes import judge
 from quorate.bench.verify.world.run import Setting, World, run_seed
 from quorate.bench.verify.world.target import Fault
@@ -79,6 +80,49 @@ def run_paused_bank(session_ms: int, number: int) -> World:
         for pick in range(setting.clients)
     )
     return run_seed(number, setting, plan=plan)
+
+
+_DICE: Final = Setting(
+    workloads=("dice",),
+    clients=4,
+    groups=1,
+    fault_ms=4000,
+    sessions_ms=(500, 1000),
+    faults=("crash", "depose", "failpoint", "isolate", "transfer_storm", "weather"),
+)
+DICE: Final = {
+    "raft": _DICE,
+    "nopaxos": replace(_DICE, backend="nopaxos"),
+    "postgres": replace(
+        _DICE,
+        backend="postgres",
+        nodes=2,
+        replicas=1,
+        fault_ms=6000,
+        faults=("crash", "depose", "failpoint", "lost_statements", "stop", "sync_failover"),
+    ),
+}
+"""By back end."""
+
+
+def run_dice(backend: str, number: int) -> World:
+    """Adds to the drawn faults: slots move, and clients lose their sessions again and again. Commits are
+    slow, so the leader often runs calls while a session's end is on its way. Their effects become stale."""
+    setting, random = DICE[backend], Seed(number).stream("dice")
+    plan = list(World(number, setting).nemesis.plan)
+    for at_ms in range(1200, setting.fault_ms - 400, 300):
+        how, length_ms = random.choice((("die", 50), ("die", 50), ("pause", 1100), ("isolate", 1100)))
+        plan.append(
+            Fault(at_ms, "client", 0, {"pick": random.randrange(6), "how": how, "length_ms": length_ms})
+        )
+    if backend == "postgres":
+        plan.append(Fault(0, "slow_database", setting.fault_ms, {"delay_ms": 25}))
+    else:
+        for node in range(1, setting.nodes + 1):
+            plan.append(Fault(800, "slow_sync", setting.fault_ms, {"node": node, "slow_ms": 25}))
+        for kind in ("new_group", random.choice(("move", "merge"))):
+            plan.append(Fault(1200, kind, 0, {"pick": random.randrange(6)}))
+    return run_seed(number, setting, plan=tuple(sorted(plan, key=lambda fault: fault.at_ms)))
 
 
 def _on_database(*faults: str, **others: Any) -> Seeds:
@@ -241,6 +285,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "bank": _world(replace(_BANK, faults=(), fault_ms=3000)),
     "bank-paused": Seeds(partial(run_paused_bank, 10_000)),
     "bank-expired": Seeds(partial(run_paused_bank, 1000)),
+    "dice": Seeds(partial(run_dice, "raft")),
     "names": _world(Setting(workloads=("names",), callers=3, groups=3)),
     "tokens": _world(Setting(workloads=("tokens",), callers=3, groups=3)),
     # Reads and watches.

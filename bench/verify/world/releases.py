@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.effects.records import MachineOp
 from quorate.primitives.host.layout import HOST_ID, PREFIX, HostTable
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.host.transactions import has_steps, steps_of
@@ -24,6 +25,7 @@ from quorate.primitives.levels import (
     LEVEL_OF_CLAIMS,
     LEVEL_OF_COPIES,
     LEVEL_OF_DRAINS,
+    LEVEL_OF_EFFECTS,
     LEVEL_OF_HOLDS,
     LEVEL_OF_LARGE_KEY_SPACES,
     LEVEL_OF_MACHINES,
@@ -170,6 +172,8 @@ def level_of_record(data: bytes) -> int:
         return LEVEL_OF_CHANGES
     if isinstance(record, Internal) and record.type == Type.CATALOG:
         return LEVEL_OF_RESERVATIONS if record.op <= NodeOp.RESUME else LEVEL
+    if isinstance(record, Internal) and record.type == Type.MACHINE:
+        return LEVEL_OF_EFFECTS if record.op <= MachineOp.PART else LEVEL
     if isinstance(record, Internal) and record.type == Type.SYSTEM:
         if record.op == SystemOp.LEVEL:
             return int(record.args[0])
@@ -181,6 +185,8 @@ def _level_of_command(type: int, op: int, args: list[Any]) -> int:
     described = OPERATIONS.get(type)
     if described is None or op not in described.commands:
         return LEVEL_MIN  # Every session has these.
+    if type == Type.MACHINE and not args:
+        return LEVEL_OF_EFFECTS  # It has the effects of a call in place of the arguments.
     level = max(described.level, described.commands[op].level_of(args))
     if type == Type.CATALOG and op == CatalogOp.CREATE and isinstance(args[2], int):
         level = max(level, OPERATIONS[args[2]].level)

@@ -21,7 +21,14 @@ from quorate.bench.verify.world.database.faults import ASYNC_FAILOVER
 from quorate.bench.verify.world.faults import CHANGES, HUNG_DISK, KINDS, MOVES, UPGRADE
 from quorate.bench.verify.world.keeping import Keeper
 from quorate.bench.verify.world.nemesis import QUIET_MS, Nemesis, Plan, draw_plan
-from quorate.bench.verify.world.setting import BACKENDS, POSTGRES, Setting, make_workload, repeat_command
+from quorate.bench.verify.world.setting import (
+    BACKENDS,
+    OLDEST_LEVELS,
+    POSTGRES,
+    Setting,
+    make_workload,
+    repeat_command,
+)
 from quorate.bench.verify.world.target import Details, Fault
 from quorate.bench.verify.world.tasks import SimRuntime, Task
 from quorate.bench.verify.world.wires import Listener
@@ -42,6 +49,8 @@ CLIENTS_MAX: Final = 16
 """With this many live clients, bursts use the existing ones."""
 HANG_MS: Final = 3_600_000
 """The longest fault that a seed file can hold. A hung disk returns when the run heals it."""
+MACHINES: Final = {"dice": "Dice", "machine": "Tally"}
+"""By workload: the user's state machine that the nodes need for it."""
 VIOLATIONS: Final = (InvariantViolation, raft.InvariantViolation, HistoryViolation, errors.QuorateError)
 """Errors by which a run reports a violation."""
 
@@ -135,7 +144,7 @@ class World:
 
     def _make_cluster(self) -> Cluster | DatabaseCluster:
         setting = self.setting
-        machines = {"Tally": [1]} if "machine" in setting.workloads else {}
+        machines = {kind: [1] for name, kind in MACHINES.items() if name in setting.workloads}
         if setting.backend == POSTGRES:
             return DatabaseCluster(
                 self.heap,
@@ -165,7 +174,8 @@ class World:
         """The nodes' first feature levels: with the fault ``upgrade`` they have an older release."""
         if UPGRADE not in self.setting.faults:
             return OWN_LEVELS
-        return Levels(LEVEL_MIN, self.seed.stream("releases").randrange(LEVEL_MIN, LEVEL))
+        oldest = max(OLDEST_LEVELS[name] for name in self.setting.workloads)
+        return Levels(LEVEL_MIN, self.seed.stream("releases").randrange(oldest, LEVEL))
 
     def _draw_plan(self) -> Plan:
         """The faults, and beside them a few lasting changes of the cluster."""

@@ -11,6 +11,7 @@ from quorate.bench.verify.workloads.workload import Workload
 from quorate.bench.verify.world.clock import Seed
 from quorate.bench.verify.world.database.faults import ASYNC_FAILOVER, DATABASE_KINDS
 from quorate.bench.verify.world.faults import CHANGES, HUNG_DISK, KINDS, UPGRADE, USUAL, Kind
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_EFFECTS
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 
 POSTGRES: Final = "postgres"
@@ -59,7 +60,9 @@ EVER_KNOWN: Final = frozenset(
         "watch-log-pinned",
     }
 )
-"""Workloads that hold with every release. Only they run where nodes begin with an older one."""
+"""Workloads that hold with every release. Only with them does a seed draw the fault ``upgrade``."""
+OLDEST_LEVELS: Final = dict.fromkeys(EVER_KNOWN, LEVEL_MIN) | {"machine": LEVEL_OF_EFFECTS - 1}
+"""The workloads that can run with the fault ``upgrade``, each with the lowest level at which nodes begin."""
 SIZES: Final = {
     "nodes": (1, 9),
     "groups": (1, 64),
@@ -180,8 +183,7 @@ class Setting:
                     raise ValueError(f"unknown {name[:-1]} {one!r}: one of {known}")
         if not self.workloads:
             raise ValueError("at least one workload is needed")
-        if UPGRADE in self.faults and not EVER_KNOWN.issuperset(self.workloads):
-            new = ", ".join(sorted({*self.workloads} - EVER_KNOWN))
+        if UPGRADE in self.faults and (new := ", ".join(sorted({*self.workloads} - OLDEST_LEVELS.keys()))):
             raise ValueError(f"the fault {UPGRADE} begins with a release that does not know {new}")
         if self.replicas > self.nodes:
             raise ValueError(f"{self.replicas} replicas do not fit on {self.nodes} nodes")
@@ -194,7 +196,7 @@ class Setting:
 def tolerated(faults: Collection[str], workloads: Collection[str]) -> tuple[str, ...]:
     """The faults under which these workloads can run."""
     excluded = {"clock_jump"} if TIMED.intersection(workloads) else set()
-    if not EVER_KNOWN.issuperset(workloads):
+    if not OLDEST_LEVELS.keys() >= {*workloads}:
         excluded.add(UPGRADE)
     return tuple(fault for fault in faults if fault not in excluded)
 
