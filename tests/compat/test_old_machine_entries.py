@@ -1,4 +1,4 @@
-"""At the feature levels of releases 1.0 and 1.1, drawn state machines have their answers, rows and faults."""
+"""At the feature levels of releases 1.0 to 1.2, drawn state machines have their answers, rows and faults."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import trio
 
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.levels import LEVEL_OF_UNIX_TIME
-from quorate.primitives.wire.records import decode_entry, decode_record, encode_entry
+from quorate.primitives.levels import LEVEL_OF_UNIX_TIME, LEVEL_OF_VERSIONS
+from quorate.primitives.wire.records import decode_entry, decode_record
 from tests.compat.apply_entries import SLOTS, Replica
 from tests.compat.former import LEVELS, VERSIONS, take_former_release
 from tests.helpers.chance import SEED, TIMES
@@ -23,7 +23,7 @@ from tests.helpers.local_group import Group
 
 APPLY = """
 import runpy, sys
-from quorate.primitives.types.machine.loading import load
+from quorate.primitives.types.machine.machine_loading import load
 load(sys.argv[1])
 runpy.run_path(sys.argv[2], run_name="__main__")
 """
@@ -36,12 +36,12 @@ class RecordingGroup(Group):
         super().__init__(slots=SLOTS)
         self.flush()
         self.applier = Applier(1, self.rows, self.machines, levels=Levels(level, level))
-        self.level, self.entries = level, []
+        self.entry_level, self.entries = level, []
 
-    def apply(self, *records):
-        unix_ms = 1_800_000_000_000 + self.now_ms if self.level >= LEVEL_OF_UNIX_TIME else 0
-        self.entries.append(encode_entry(self.now_ms, records, self.level, unix_ms=unix_ms))
-        return super().apply(*records)
+    def apply_logged(self, *records):
+        self.unix_ms = 1_800_000_000_000 + self.now_ms if self.entry_level >= LEVEL_OF_UNIX_TIME else 0
+        self.entries.append(self.encode(*records))
+        return super().apply_logged(*records)
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -55,8 +55,9 @@ def release(request, tmp_path_factory):
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 15 * TIMES))
 def test_old_entries_of_a_machine_keep_their_effect(seed, release, tmp_path):
     code, level = release
-    module, group, replica = Module(seed), RecordingGroup(level), Replica(levels=Levels(level, level))
-    with loaded(module, tmp_path):
+    module = Module(seed, declares=level >= LEVEL_OF_VERSIONS and seed % 3 > 0)
+    group, replica = RecordingGroup(level), Replica(levels=Levels(level, level))
+    with loaded(module, tmp_path, level):
         trio.run(compare_in, group, module)  # At level 13, it may differ from plain Python.
         outcomes = [replica.apply(entry) for entry in group.entries]
     printed = subprocess.check_output(

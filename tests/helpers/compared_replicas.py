@@ -1,4 +1,4 @@
-"""Replicas that compare the results of a user's state machine."""
+"""Replicas that compare the results of a user's state machine, as they do below feature level 16."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from quorate.primitives.wire.records import (
     encode_fire,
 )
 from tests.helpers.local_group import FIRES_AN_ENTRY, Group, MemoryRows, Session, create
+from tests.helpers.machine_modules import OLD_LEVEL
 
 NODES: Final = ("n1", "n2", "n3")
 HERE = ["n1"]
@@ -76,7 +77,15 @@ class Steady(quorate.StateMachine):
         self.numbers["count"] = self.numbers.get("count", 0) + 1
 
 
-class Replicas(Group):
+class OldGroup(Group):
+    """A group whose replica runs each call itself."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.entry_level = OLD_LEVEL
+
+
+class Replicas(OldGroup):
     """Three replicas of a group, the first of which leads. What they want logged is logged at once."""
 
     def __init__(self) -> None:
@@ -100,7 +109,7 @@ class Replicas(Group):
 
     def _apply(self, *records: bytes) -> list[bytes | None]:
         for HERE[0], applier in zip(NODES[1:], self.appliers[1:], strict=True):
-            applier.apply(encode_entry(self.now_ms, records))
+            applier.apply(encode_entry(self.now_ms, records, self.entry_level))
         HERE[0] = "n1"
         return super().apply(*records)
 

@@ -186,6 +186,10 @@ class Group:
         """The last entry's."""
         self.entry_level = 0
         """The feature level that entries carry; 0: none."""
+        self.unix_ms = 0
+        """The Unix time that entries carry; 0: none."""
+        self._has_machines = False
+        """Unlike the applier's flag, this outlasts :meth:`reload`."""
         self._entries = 0
         self._flush_every = flush_every
 
@@ -194,7 +198,8 @@ class Group:
         there. From level 16 on, it acts as the leader for users' state machines: it runs their calls first,
         and their due calls afterwards."""
         applier = self.applier
-        if not (applier.takes_effects and applier.has_compared) or 0 < self.entry_level < LEVEL_OF_EFFECTS:
+        self._has_machines |= applier.has_compared
+        if not (applier.takes_effects and self._has_machines) or 0 < self.entry_level < LEVEL_OF_EFFECTS:
             return self.apply_logged(*records)
         decoded = [decode_record(data) for data in records]
         answers = self._lead(decoded) if any(map(is_call, decoded)) else self.apply_logged(*records)
@@ -207,7 +212,8 @@ class Group:
     def _lead(self, queue: Sequence[Record]) -> list[bytes | None]:
         answers: list[bytes | None] = []
         while queue:
-            prepared = self.applier.runner.run(queue, [], self.now_ms, self.applier.unix_ms())
+            unix_ms = max(self.unix_ms, self.applier.unix_ms())
+            prepared = self.applier.runner.run(queue, [], self.now_ms, unix_ms)
             logged = [record for records in prepared for record in records]
             results = iter(self.apply_logged(*map(encode_request, logged)))
             self.applier.runner.on_applied(logged)
@@ -215,9 +221,13 @@ class Group:
             queue = queue[len(prepared) :]
         return answers
 
+    def encode(self, *records: bytes) -> bytes:
+        """Returns the entry that has these records."""
+        return encode_entry(self.now_ms, records, self.entry_level, self.unix_ms)
+
     def apply_logged(self, *records: bytes) -> list[bytes | None]:
         """Like :meth:`apply`, as a follower: the entry has exactly these records."""
-        applied = self.applied = self.applier.apply(encode_entry(self.now_ms, records, self.entry_level))
+        applied = self.applied = self.applier.apply(self.encode(*records))
         for number, slot, sequence, answer in applied.deferred:
             assert (number, slot, sequence) not in self.deferred, "answered twice"
             assert number not in self.ended, "answered after its end"

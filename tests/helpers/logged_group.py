@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.wire.records import encode_entry
 from tests.compat.apply_entries import SLOTS
 from tests.helpers.local_group import Group
 
@@ -13,6 +12,6 @@ class LoggedGroup(Group):
         super().__init__(slots=SLOTS)
         self.entry_level, self.entries = level, []
 
-    def apply(self, *records):
-        self.entries.append(encode_entry(self.now_ms, records, self.entry_level))
-        return super().apply(*records)
+    def apply_logged(self, *records):
+        self.entries.append(self.encode(*records))
+        return super().apply_logged(*records)

@@ -1,4 +1,5 @@
-"""The log of a user's state machine has the same answers and rows on each Python that can run a node."""
+"""Below feature level 16, the log of a user's state machine has the same answers and rows on each Python that
+can run a node. Later entries have only effects."""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.types.machine.loading import load
+from quorate.primitives.types.machine.legacy.loading import load_copy
 from quorate.primitives.wire.records import decode_entry, decode_record
 from tests.compat.apply_entries import Replica
 from tests.helpers import ledger
@@ -20,13 +21,14 @@ from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.drawn_machines.applied import Applied, compare_in, loaded
 from tests.helpers.drawn_machines.classes import Module
 from tests.helpers.logged_group import LoggedGroup
+from tests.helpers.machine_modules import OLD_LEVEL
 from tests.helpers.pythons import CLIENT_PYTHONS, PYTHONS, with_dependencies
 
 pytestmark = pytest.mark.long("pythons")
 APPLY = """
 import runpy, sys
-from quorate.primitives.types.machine.loading import load
-load(sys.argv[1])
+from quorate.primitives.types.machine.legacy.loading import load_copy
+load_copy(sys.argv[1])
 runpy.run_module("tests.compat.apply_entries", run_name="__main__")
 """
 
@@ -52,16 +54,16 @@ def outcomes(python, group, source, folder):
 @pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 6 * TIMES))
 def test_drawn_classes_have_the_same_answers_and_rows(python, seed, declares, tmp_path):
-    module, group = Module(seed, declares=declares), LoggedGroup()
-    with loaded(module, tmp_path):
+    module, group = Module(seed, declares=declares), LoggedGroup(OLD_LEVEL)
+    with loaded(module, tmp_path, OLD_LEVEL):
         trio.run(compare_in, group, module)
         for record, here, there in outcomes(python, group, tmp_path / f"{module.name}.py", tmp_path):
             assert here == there, record
 
 
 async def test_sums_and_errors_have_the_same_answers_and_rows(python, tmp_path):
-    load(ledger.__name__)
-    host, random = Applied("Ledger", LoggedGroup()), Random(SEED)
+    load_copy(ledger.__name__)
+    host, random = Applied("Ledger", LoggedGroup(OLD_LEVEL)), Random(SEED)
     for version in (1, 2):
         await host.call("a", 1, version, "parse", "3.1.2027")
         for _ in range(20):
@@ -80,8 +82,8 @@ async def test_sums_and_errors_have_the_same_answers_and_rows(python, tmp_path):
 
 async def test_a_refusal_that_quotes_python_leaves_no_difference_after_its_session(python, tmp_path):
     """The rows include the digest, which would stop the state machine."""
-    load(ledger.__name__)
-    host = Applied("Ledger", LoggedGroup())
+    load_copy(ledger.__name__)
+    host = Applied("Ledger", LoggedGroup(OLD_LEVEL))
     with pytest.raises(quorate.CommandRefused, match="empty"):
         await host.call("a", 1, 1, "refuse")
     await host.end(1)

@@ -17,10 +17,12 @@ from quorate.ops.transfer.exporting import write_export
 from quorate.ops.transfer.importing import Import
 from quorate.ops.transfer.sources import LiveSource
 from quorate.router.slots import slot_of_name
+from quorate.shards.runtime.peers import bootstrap
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.drawn_machines.applied import loaded
 from tests.helpers.drawn_machines.calls import Comparison
 from tests.helpers.drawn_machines.classes import Module
+from tests.helpers.machine_modules import level as level
 from tests.helpers.quiet_streams import TIMEOUT_S, Story
 
 DELAY_S = 60
@@ -111,7 +113,7 @@ async def disturb(comparison):
     await comparison.check()
 
 
-async def story(module, world):
+async def story(module, level, world):
     await trio.sleep(5)  # The node registers its classes.
     comparison = Comparison(module, Simulated(module.name, world, *await world.clients(1)))
     await comparison.begin()
@@ -122,14 +124,18 @@ async def story(module, world):
                 await (disturb(comparison) if module.random.random() < 0.15 else comparison.step())
         await comparison.both("wait", 2 * DELAY_S + 10)  # Each chain of timers ends.
         assert not comparison.differences, comparison.differences[0]
+    assert (await comparison.host.observer.status())["level"] == level
 
 
 @pytest.mark.long("seeds")
 @pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 4 * TIMES))
-def test_a_machine_behaves_like_plain_python_whatever_the_cluster_does(seed, declares, tmp_path):
+def test_a_machine_behaves_like_plain_python_whatever_the_cluster_does(
+    seed, declares, level, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(bootstrap, "OWN_LEVELS", bootstrap.OWN_LEVELS._replace(highest=level))
     module = Module(seed, delays=[DELAY_S], declares=declares)
-    world = Story(partial(story, module), groups=2)
+    world = Story(partial(story, module, level), groups=2)
     world.cluster._settings.machines[module.name] = list(range(1, module.versions + 1))
-    with loaded(module, tmp_path):
+    with loaded(module, tmp_path, level):
         world.run()

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 import quorate
-import quorate.testing
 from quorate.primitives.host.failing import REMIND_MS
 from quorate.primitives.levels import LEVEL_OF_KEPT_FAILURES
 from quorate.primitives.types.machine.failures import KEPT_MAX
@@ -15,6 +14,9 @@ from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, Op
 from quorate.primitives.wire.codec import encode_value
 from tests.helpers.local_group import OnePrimitive
+from tests.helpers.machine_modules import OLD_LEVEL
+from tests.helpers.machine_modules import level as level
+from tests.helpers.machine_modules import tested as tested
 
 pytestmark = pytest.mark.slow
 
@@ -103,22 +105,20 @@ class Changed(Fixed, version=3):
         pass
 
 
-class Removed(quorate.StateMachine):
-    NAME = "Sweeper"
-    VERSION = 4
-
-
 @pytest.mark.parametrize("is_hook", [False, True])
 @pytest.mark.parametrize("fault", FAULTS)
-def test_any_failure_is_kept_until_a_retry_with_a_fixed_version(fault: str, is_hook: bool) -> None:
-    machine = quorate.testing.machine(Sweeper)
+def test_any_failure_is_kept_until_a_retry_with_a_fixed_version(
+    tested, level: int, fault: str, is_hook: bool
+) -> None:
+    machine = tested(Sweeper)
     caller = machine.client()
     caller.call("join" if is_hook else "start", fault)
     with pytest.raises(quorate.QuorateError):
         caller.end() if is_hook else machine.advance(1)
     call = ("session_ended", [caller.session]) if is_hook else ("sweep", [fault])
     kept = [quorate.FailedCall(1, *call, machine.unix_ms)]
-    with pytest.raises(quorate.QuorateError, match=FAULTS[fault]):
+    reason = "took too long" if fault == "steps" and level > OLD_LEVEL else FAULTS[fault]
+    with pytest.raises(quorate.QuorateError, match=reason):
         machine.retry(1)
     machine.kind = Fixed
     machine.upgrade()
@@ -130,11 +130,14 @@ def test_any_failure_is_kept_until_a_retry_with_a_fixed_version(fault: str, is_h
     assert (machine.failed(), machine.ask("sweeps")) == ([], [0, 0])
 
 
-@pytest.mark.parametrize("kind", [Changed, Removed])
-def test_a_timer_that_no_method_takes_is_kept(kind: type[quorate.StateMachine]) -> None:
-    machine = quorate.testing.machine(Sweeper)
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_timer_that_no_method_takes_is_kept(tested, is_removed: bool) -> None:
+    machine = tested(Sweeper)
     machine.call("start", "error")
-    machine.kind = kind
+    machine.kind = Changed
+    if is_removed:  # A node would not load this class beside the others.
+        machine._kind = type("Removed", (quorate.StateMachine,), {"NAME": "Sweeper", "VERSION": 4})
+        register(machine.kind)
     machine.upgrade()
     with pytest.raises(quorate.QuorateError):
         machine.advance(1)
@@ -143,8 +146,8 @@ def test_a_timer_that_no_method_takes_is_kept(kind: type[quorate.StateMachine]) 
     assert machine.drop(1)
 
 
-def test_cancel_drop_and_retry_each_remove_only_their_call() -> None:
-    machine = quorate.testing.machine(Sweeper)
+def test_cancel_drop_and_retry_each_remove_only_their_call(tested) -> None:
+    machine = tested(Sweeper)
     timers = machine.call("start", "x" * 200_000, 5)  # Each fills a page.
     with pytest.raises(quorate.QuorateError):
         machine.advance(1)
@@ -157,7 +160,7 @@ def test_cancel_drop_and_retry_each_remove_only_their_call() -> None:
 
 
 class Hosted(OnePrimitive):
-    def __init__(self, level: int = LEVEL_OF_KEPT_FAILURES) -> None:
+    def __init__(self, level: int) -> None:
         register(Sweeper)
         super().__init__("sweeper", MachineMachine.TYPE, config=b"Sweeper")
         self.group.entry_level = level
@@ -171,8 +174,8 @@ class Hosted(OnePrimitive):
         return [(one.kept, one.lost) for one in self.group.applier.failing.machines()]
 
 
-def test_a_replica_reports_failed_calls_after_a_restart_and_rests_once_they_are_gone() -> None:
-    hosted = Hosted()
+def test_a_replica_reports_failed_calls_after_a_restart_and_rests_once_they_are_gone(level: int) -> None:
+    hosted = Hosted(level)
     hosted.fail("error", 1)
     assert hosted.reported() == [(1, 0)]
     assert "a text of the node" in hosted.group.applier.comparing.failures[0]
@@ -196,8 +199,8 @@ def test_below_its_level_nothing_is_kept() -> None:
 @pytest.mark.parametrize(
     ("size", "kept"), [(1_000_000, 16), pytest.param(1, KEPT_MAX, marks=pytest.mark.long("scenarios"))]
 )
-def test_calls_beyond_the_limits_are_counted(size: int, kept: int) -> None:
-    hosted = Hosted()
+def test_calls_beyond_the_limits_are_counted(level: int, size: int, kept: int) -> None:
+    hosted = Hosted(level)
     for _ in range(17):
         hosted.fail("x" * size, kept // 16)
     hosted.do(hosted.caller, Op.DROP, "", 0, 1)

@@ -1,4 +1,5 @@
-"""No call of a class with ``version=`` leaves a change in a list or dict outside its tables."""
+"""No call of a class with ``version=`` leaves a change in a constant that its rows share. Below feature level
+16, it leaves none in any list or dict outside its tables."""
 
 from __future__ import annotations
 
@@ -7,14 +8,19 @@ import sys
 import threading
 import warnings
 from contextlib import nullcontext
+from itertools import product
+from types import SimpleNamespace
 
 import pytest
 
 import quorate
-import quorate.testing
-from quorate.primitives.types.machine import machine_constants, machine_loading
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.types.machine import constants
 from quorate.primitives.types.machine.constants import ELEMENTS_MANY, restoring
 from quorate.shards.runtime.process.machine_watchdog import watching_machines
+from tests.helpers.machine_modules import BOTH_LEVELS, OLD_LEVEL, load_at
+from tests.helpers.machine_modules import level as level
+from tests.helpers.machine_modules import tested as tested
 
 pytestmark = pytest.mark.slow
 
@@ -78,8 +84,9 @@ class Shop(Base, version=1):
         {statement}
         row["items"].append("x")
         seen = list(row["items"])
-        if fails:
+        if fails == "unshared":
             del row["items"]
+        if fails:
             raise KeyError
         return seen
     @quorate.command
@@ -103,14 +110,15 @@ class Shop2(Shop, version=2):
         self.fill(False)
 """
 PLACES = """EMPTY self.OWN self.INHERITED default keyword self.shown self.static() PAIR[0]["deep"][0]
-PROXY["items"] SPACE.items GROWING[1] CYCLE[1][0] SLOTTED.items PLAIN.items Choice.NONE.value closed() bound()
-cached() imported() empty() shop_rules.EMPTY (lambda:DEFAULTS)()["items"]"""
+PROXY["items"] SPACE.items CYCLE[1][0] SLOTTED.items PLAIN.items Choice.NONE.value closed() bound()
+imported() empty() shop_rules.EMPTY (lambda:DEFAULTS)()["items"]"""
 STATEMENTS = [
     *(f'row["items"] = {place}' for place in PLACES.split()),
     "row.update(DEFAULTS)",
     'row.setdefault("items", EMPTY)',
-    'row = self.carts.get("bob", DEFAULTS)',
 ]
+ONLY_OLD = ['row["items"] = GROWING[1]', 'row["items"] = cached()', 'row = self.carts.get("bob", DEFAULTS)']
+"""These change a list that is new, that a cache hides, or that no row contains."""
 
 
 @pytest.fixture
@@ -126,15 +134,21 @@ def shop(tmp_path, monkeypatch):
         yield imported
     for name in ("constant_shop", "shop_rules"):
         del sys.modules[name]
-    for version in (1, 2):
-        machine_loading.CLASSES.pop(("ConstantShop", version), None)
 
 
-@pytest.mark.parametrize("statement", STATEMENTS)
-def test_each_call_finds_the_constants_as_they_were(shop, statement):
+def names_of(machine):
+    """The variables of the module that a tested state machine runs, which may be a copy."""
+    return SimpleNamespace(**machine.kind.fill.__globals__)
+
+
+@pytest.mark.parametrize(
+    ("level", "statement"), [*product(BOTH_LEVELS, STATEMENTS), *product([OLD_LEVEL], ONLY_OLD)]
+)
+def test_each_call_finds_the_constants_as_they_were(tested, shop, level, statement):
     module = shop(statement)
-    carts = quorate.testing.machine(module.Shop)
-    for fails in (False, True):
+    carts = tested(module.Shop)
+    # From level 16 on, only what the rows contain at the end of the call is restored.
+    for fails in (False, "unshared" if level == OLD_LEVEL else True):
         carts.call("later", fails)
         for run, *arguments in (
             (carts.call, "add", fails),
@@ -153,44 +167,78 @@ def test_each_call_finds_the_constants_as_they_were(shop, statement):
     assert carts.call("add", False) == ["x"]
 
 
-def test_a_node_stores_the_row_and_restores_the_constant(shop):
-    carts = quorate.testing.machine(shop().Shop)
-    machine_loading.load("constant_shop")
+def test_a_node_stores_the_row_and_restores_the_constant(tested, shop, level):
+    carts = tested(shop().Shop)
+    load_at(level, "constant_shop")
     carts.call("open")
     for _ in range(2):
         assert carts.call("add", False) == carts.ask("cart") == ["x"]
 
 
 @pytest.mark.parametrize("change", ['row["a"] = True', 'row["a"] = row.pop("a")', "row.clear()"])
-def test_an_equal_value_and_another_order_are_undone(shop, change):
-    module = shop(f'row = DEFAULTS; {change}; row = {{"items": []}}')
-    quorate.testing.machine(module.Shop).call("add", False)
-    assert repr(module.DEFAULTS) == "{'items': [], 'a': 1, 'b': 2}"
+def test_an_equal_value_and_another_order_are_undone(tested, shop, change):
+    module = shop(f'row = self.carts["bob"] = DEFAULTS; {change}; row = {{"items": []}}')
+    carts = tested(module.Shop)
+    carts.call("add", False)
+    assert repr(names_of(carts).DEFAULTS) == "{'items': [], 'a': 1, 'b': 2}"
 
 
-def test_the_programs_own_change_stays(shop):
-    module = shop()
-    carts = quorate.testing.machine(module.Shop)
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize(
+    "removal",
+    ['del self.carts["ann"]', 'self.carts.pop("ann")', "self.carts.clear()", 'self.carts["ann"] = {}'],
+)
+def test_a_constant_is_restored_although_the_call_has_removed_its_row(tested, shop, removal, fails):
+    carts = tested(shop(f'row["items"] = EMPTY; {removal}').Shop)
+    carts.call("open")
+    with pytest.raises(quorate.QuorateError) if fails else nullcontext():
+        carts.call("add", fails)
+    assert names_of(carts).EMPTY == []
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_only_old_entries_undo_a_change_that_no_row_shares(tested, shop, level, fails):
+    changes = 'UNUSED.append(1); self.OWN.append(1); GROWING[1] = 1; cached().append(1); row["items"] = EMPTY'
+    carts = tested(shop(changes).Shop)
+    carts.call("open")
+    with pytest.raises(quorate.QuorateError) if fails else nullcontext():
+        carts.call("add", fails)
+    names = names_of(carts)
+    assert names.EMPTY == []
+    left = [names.UNUSED, carts.kind.OWN, list(names.GROWING), names.cached()]
+    assert left == [[1] if level == LEVEL else []] * 4
+
+
+def test_the_programs_own_change_stays(tested, shop):
+    carts = tested(shop().Shop)
+    carts.call("open")
+    module = names_of(carts)
     module.EMPTY.append("gift")
     assert carts.call("add", False) == ["gift", "x"]
     assert module.EMPTY == ["gift"]
 
 
-def test_the_next_call_completes_an_interrupted_restoration(shop, monkeypatch):
+def rows_at(level, *values):
+    """What a call whose rows have these values gives to ``restoring``."""
+    return None if level == OLD_LEVEL else list(values)
+
+
+def test_the_next_call_completes_an_interrupted_restoration(shop, monkeypatch, level):
     module = shop()
 
     def interrupt(self):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(machine_constants._Contents, "restore", interrupt)
-        restoring(module.Shop, lambda: module.EMPTY.append("x"))
-    assert restoring(module.Shop, lambda: list(module.EMPTY)) == []
+        patch.setattr(constants._Contents, "restore", interrupt)
+        restoring(module.Shop, lambda: module.EMPTY.append("x"), rows_at(level, module.EMPTY))
+    assert restoring(module.Shop, lambda: list(module.EMPTY), rows_at(level)) == []
 
 
-def test_a_node_in_another_thread_sees_no_change(shop):
+def test_a_node_in_another_thread_sees_no_change(shop, level):
     module, seen = shop(), []
-    other = threading.Thread(target=restoring, args=(module.Shop, lambda: seen.append(list(module.EMPTY))))
+    looking = module.Shop, lambda: seen.append(list(module.EMPTY)), rows_at(level)
+    other = threading.Thread(target=restoring, args=looking)
 
     def call():
         module.EMPTY.append("x")
@@ -199,7 +247,7 @@ def test_a_node_in_another_thread_sees_no_change(shop):
         assert other.is_alive()
 
     with watching_machines((), handles_signals=False):
-        restoring(module.Shop, call)
+        restoring(module.Shop, call, rows_at(level, module.EMPTY))
     other.join()
     assert seen == [[]]
 
@@ -212,15 +260,17 @@ def test_a_node_in_another_thread_sees_no_change(shop):
         ("LARGE", "types.MappingProxyType({at: (at, 1) for at in range(%d)})", False),
     ],
 )
-def test_only_a_large_constant_that_calls_can_change_is_named_as_a_cost(shop, statement, table, warns):
+def test_only_a_large_constant_that_calls_can_change_is_named_as_a_cost(
+    tested, shop, statement, table, warns
+):
     module = shop(statement, f"LARGE = {table % ELEMENTS_MANY}")
     with warnings.catch_warnings(record=True) as found:
         warnings.simplefilter("always")
-        quorate.testing.machine(module.Shop)
+        tested(module.Shop)
     assert any("most of them in LARGE" in str(one.message) for one in found) == warns
 
 
-def test_the_other_packages_of_an_installed_project_have_constants_too(tmp_path, monkeypatch, request):
+def test_the_other_packages_of_an_installed_project_have_constants_too(tmp_path, monkeypatch, request, level):
     site = tmp_path / "site-packages"
     (site / "kiosk-1.dist-info").mkdir(parents=True)
     for name, text in {
@@ -236,5 +286,5 @@ def test_the_other_packages_of_an_installed_project_have_constants_too(tmp_path,
     kind = importlib.import_module("kiosk").Kiosk
     names = "kiosk", "kiosk_rules", "kiosk_library"
     request.addfinalizer(lambda: [sys.modules.pop(name) for name in names])
-    restoring(kind, kind.fill)
+    restoring(kind, kind.fill, rows_at(level, *(sys.modules[name].INNER for name in names[1:])))
     assert [sys.modules[name].INNER for name in names[1:]] == [[], [1]]

@@ -10,8 +10,9 @@ from textwrap import indent
 import pytest
 
 import quorate
-import quorate.testing
-from quorate.primitives.types.machine.loading import CLASSES
+from tests.helpers.machine_modules import OLD_LEVEL
+from tests.helpers.machine_modules import level as level
+from tests.helpers.machine_modules import tested as tested
 
 pytestmark = pytest.mark.slow
 
@@ -48,7 +49,7 @@ BRANCHES = [f"if former < {version}: self.note({version})" for version in (2, 3,
 
 
 @pytest.fixture
-def upgrade(tmp_path, monkeypatch):
+def upgrade(tested, tmp_path, monkeypatch):
     """Takes a state machine along a path of versions, which have these bodies of ``upgraded``."""
     monkeypatch.syspath_prepend(tmp_path)
 
@@ -62,7 +63,7 @@ def upgrade(tmp_path, monkeypatch):
             )
         (tmp_path / "converted.py").write_text(source)
         module = import_module("converted")
-        machine = quorate.testing.machine(module.V1)
+        machine = tested(module.V1)
         for version in (1, *path):
             machine.kind = getattr(module, f"V{version}")
             noted = machine.call("noted")
@@ -70,8 +71,6 @@ def upgrade(tmp_path, monkeypatch):
 
     yield run
     del sys.modules["converted"]
-    for key in [key for key in CLASSES if key[0] == "Converted"]:
-        del CLASSES[key]
 
 
 def each(body):
@@ -162,8 +161,9 @@ def test_a_skipped_version_need_not_be_a_base_class(upgrade):
     assert upgrade(STYLES["plain"], [4], derives=False) == [2, 3, 4]
 
 
-def test_a_failed_conversion_says_how_to_replace_it(upgrade):
-    with pytest.raises(quorate.QuorateError, match=r"KeyError in V2.upgraded.*`if former == 1:`"):
+def test_a_failed_conversion_says_how_to_replace_it(upgrade, level):
+    remedy = ".*`if former == 1:`" if level == OLD_LEVEL else "$"  # Later it may be edited.
+    with pytest.raises(quorate.QuorateError, match=f"KeyError in V2.upgraded{remedy}"):
         upgrade(["self.rows[0]", "self.note(3)"], [3])
 
 

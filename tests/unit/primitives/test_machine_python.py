@@ -8,12 +8,14 @@ from contextlib import nullcontext
 import pytest
 
 import quorate
-import quorate.testing
 from quorate.primitives.types.machine.loading import CLASSES
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command
 from quorate.shards.replica.group.admission import PartitionTable, check_new_version
+from tests.helpers.machine_modules import OLD_LEVEL
+from tests.helpers.machine_modules import level as level
 from tests.helpers.machine_modules import module as module
+from tests.helpers.machine_modules import tested as tested
 
 HEAD = """import collections, dataclasses, enum
 State = enum.Enum("State", {"PAID": "paid"})
@@ -21,14 +23,14 @@ Order = dataclasses.make_dataclass("Order", ["item", "state"])"""
 
 
 @pytest.fixture
-def machine(module):
+def machine(tested, module):
     """Makes a state machine whose command ``run`` has these lines."""
 
     def make(*lines, **options):
         body = "".join(f"    {line}\n" for line in lines)
         show = "@quorate.query\ndef show(self): return self.rows"
         module("plain", f"@quorate.command\ndef run(self):\n{body}{show}", HEAD)
-        return quorate.testing.machine(CLASSES["Plain", 1], **options)
+        return tested(CLASSES["Plain", 1], **options)
 
     return make
 
@@ -50,16 +52,16 @@ def machine(module):
     ],
 )
 def test_a_table_gives_the_results_of_a_dict(machine, expression):
-    tested = machine("t = self.rows", "self.rows |= {'a': 1, 'b': [2]}", f"return {expression}")
-    plain = {"a": 1, "b": [2]}
-    assert tested.call("run") == eval(expression, {"t": plain})
-    assert tested.ask("show") == plain
+    plain = machine("t = self.rows", "self.rows |= {'a': 1, 'b': [2]}", f"return {expression}")
+    rows = {"a": 1, "b": [2]}
+    assert plain.call("run") == eval(expression, {"t": rows})
+    assert plain.ask("show") == rows
 
 
 def test_results_and_events_may_have_tuples_enums_and_dataclasses(machine):
     value = "(Order('tea', State.PAID), collections.Counter('aa'))"
-    tested = machine(f"self.emit('new', {value})", f"return {value}")
-    assert tested.call("run") == tested.events[0][1] == [{"item": "tea", "state": "paid"}, {"a": 2}]
+    plain = machine(f"self.emit('new', {value})", f"return {value}")
+    assert plain.call("run") == plain.events[0][1] == [{"item": "tea", "state": "paid"}, {"a": 2}]
 
 
 @pytest.mark.parametrize(
@@ -75,7 +77,6 @@ def test_results_and_events_may_have_tuples_enums_and_dataclasses(machine):
         ("self.after(1, self.run, State.PAID)", r"value\.value"),
         ("self.rows = {}", r"clear\(\) and update\(\)"),
         ("self.cancel(7)", "the bytes that after"),
-        ("for _ in {1, 2}: pass", "sorted"),
         ("self.rows.update(dict.fromkeys(range(1001)))", "in parts"),
         ("raise quorate.CommandRefused('ask later')", "ask later"),
     ],
@@ -85,6 +86,11 @@ def test_an_error_says_what_to_write_and_its_cause_has_the_line(machine, line, a
     with pytest.raises(quorate.QuorateError, match=advice) as failed:
         machine(line).call("run")
     assert line in "".join(traceback.format_exception(failed.value.__cause__))
+
+
+@pytest.mark.parametrize("level", [OLD_LEVEL])
+def test_an_old_loop_over_a_set_is_told_to_sort_it(machine):
+    test_an_error_says_what_to_write_and_its_cause_has_the_line(machine, "for _ in {1, 2}: pass", "sorted")
 
 
 @pytest.mark.parametrize(
@@ -104,6 +110,7 @@ def test_loading_warns_of_code_that_does_not_do_what_it_looks_like(module, metho
 @pytest.mark.parametrize(
     "caller", ["start(self): self.after(1, self.use)", "session_ended(self, s): self.use()"]
 )
+@pytest.mark.parametrize("level", [OLD_LEVEL])
 def test_a_version_whose_timers_would_fail_waits_for_the_feature_level(module, feature, caller):
     module("early", f"def {caller}\ndef use(self): return {feature}")
     call = Command(*[0] * 11, ["Early", 1, "start"], b"")
@@ -117,16 +124,16 @@ def test_a_version_whose_timers_would_fail_waits_for_the_feature_level(module, f
 
 @pytest.mark.parametrize("seconds", [0, -2.5])
 def test_an_overdue_timer_fires_at_once(machine, seconds):
-    tested = machine(f"self.after({seconds}, self.emit, 'due')")
-    tested.call("run")
-    tested.advance(0.001)
-    assert tested.events == [("due", None)]
+    plain = machine(f"self.after({seconds}, self.emit, 'due')")
+    plain.call("run")
+    plain.advance(0.001)
+    assert plain.events == [("due", None)]
 
 
 def test_a_test_chooses_the_unix_time_and_advances_it(machine):
-    tested = machine("return self.now_ms, self.unix_ms", unix_ms=1_700_000_000_000)
-    tested.advance(2)
-    assert tested.call("run") == [2000, 1_700_000_002_000]
+    plain = machine("return self.now_ms, self.unix_ms", unix_ms=1_700_000_000_000)
+    plain.advance(2)
+    assert plain.call("run") == [2000, 1_700_000_002_000]
 
 
 def test_a_class_may_have_its_own_attribute_unix_ms(machine):

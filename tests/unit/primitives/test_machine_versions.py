@@ -9,10 +9,12 @@ from itertools import combinations
 import pytest
 
 import quorate
-import quorate.testing
 from quorate.primitives.host.requests import Refused
 from quorate.primitives.wire.records import Command
 from quorate.shards.replica.group.admission import PartitionTable, check_new_version
+from tests.helpers.machine_modules import OLD_LEVEL
+from tests.helpers.machine_modules import level as level
+from tests.helpers.machine_modules import tested as tested
 
 
 class Trail(quorate.StateMachine):
@@ -84,25 +86,26 @@ class Grid(Trail4, version=1):
 @pytest.mark.parametrize(
     "path", [path for count in range(4) for path in combinations((Trail2, Trail3, Trail4), count)]
 )
-def test_each_conversion_runs_once_whichever_versions_are_skipped(path):
-    trail = quorate.testing.machine(Trail)
+def test_each_conversion_runs_once_whichever_versions_are_skipped(tested, path):
+    trail = tested(Trail)
     for trail.kind in (Trail, *path, Trail6):
         trail.call("touch")
     assert trail.ask("row", "notes") == ["1 to 2", "2 to 3", "3 to 4", "4 to 6"]
 
 
-def test_a_failed_conversion_undoes_the_earlier_ones_and_names_its_replacement():
-    trail = quorate.testing.machine(Trail3)
+def test_a_failed_conversion_undoes_the_earlier_ones_and_names_its_replacement(tested, level):
+    trail = tested(Trail3)
     trail.upgrade()
     trail.kind = Trail5
-    with pytest.raises(quorate.QuorateError, match="give a new version its own from_4"):
+    remedy = ".*give a new version its own from_4" if level == OLD_LEVEL else "$"  # Later it may be edited.
+    with pytest.raises(quorate.QuorateError, match=rf"KeyError in Trail5\.from_4{remedy}"):
         trail.upgrade()
     trail.kind = Trail3
     assert (trail.upgrade(), trail.ask("row", "notes")) == (3, None)
 
 
-def test_only_a_class_with_the_keyword_refuses_to_query_older_rows():
-    trail = quorate.testing.machine(Trail)
+def test_only_a_class_with_the_keyword_refuses_to_query_older_rows(tested):
+    trail = tested(Trail)
     trail.call("touch")
     trail.kind = Trail2
     assert trail.ask("row", "notes") is None
@@ -112,8 +115,8 @@ def test_only_a_class_with_the_keyword_refuses_to_query_older_rows():
     assert (trail.upgrade(), trail.ask("row", "notes")) == (3, ["1 to 2", "2 to 3"])
 
 
-def test_a_row_counts_once_however_often_a_call_changes_it():
-    grid = quorate.testing.machine(Grid)
+def test_a_row_counts_once_however_often_a_call_changes_it(tested):
+    grid = tested(Grid)
     grid.call("fill", 1)
     grid.call("fill", 1000)
     assert grid.ask("row", 999) == [999]
@@ -121,8 +124,8 @@ def test_a_row_counts_once_however_often_a_call_changes_it():
         grid.call("fill", 1001)
 
 
-def test_neither_a_query_nor_a_failed_command_stores_its_changes():
-    grid = quorate.testing.machine(Grid)
+def test_neither_a_query_nor_a_failed_command_stores_its_changes(tested):
+    grid = tested(Grid)
     grid.call("fill", 2)
     assert grid.ask("hide") == []
     with pytest.raises(quorate.QuorateError, match=r"self\.rows\[1\].*tuple"):
@@ -157,27 +160,27 @@ class Tags2(Tags, version=2):
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_no_call_leaves_a_rows_change_in_the_constant_that_it_came_from(fails):
-    tags = quorate.testing.machine(Tags)
+def test_no_call_leaves_a_rows_change_in_the_constant_that_it_came_from(tested, fails):
+    tags = tested(Tags)
     tags.call("later", "timer", fails)
     for call in (lambda: tags.call("tag", "command", fails), lambda: tags.advance(1), lambda: tags.retry(1)):
         with suppress(quorate.QuorateError):
             call()
-        assert DEFAULT == {"tags": []}
+        assert tags.kind.tag.__globals__["DEFAULT"] == {"tags": []}
     tags.kind = Tags2
     assert tags.call("tag", "last") == tags.ask("row", "last") == {"tags": ["last"]}
     assert tags.ask("row", "converted") == {"tags": ["converted"]}
 
 
-def test_a_change_to_an_equal_value_or_a_date_is_stored():
-    tags, dates = quorate.testing.machine(Tags), [datetime(2027, 1, day, tzinfo=UTC) for day in (1, 2)]
+def test_a_change_to_an_equal_value_or_a_date_is_stored(tested):
+    tags, dates = tested(Tags), [datetime(2027, 1, day, tzinfo=UTC) for day in (1, 2)]
     for value in (0, False, 0.0, -0.0, {"a": 1, "b": 2}, {"b": 2, "a": 1}, *dates):
         tags.call("set", value)
         assert repr(tags.ask("row", "row")) == repr([value])
 
 
-def test_the_keyword_waits_for_the_feature_level():
-    quorate.testing.machine(Trail3)
+def test_the_keyword_waits_for_the_feature_level(tested):
+    tested(Trail3)
     table = PartitionTable(lambda primitive: 0)
     table.level = 14
     check_new_version(Command(*[0] * 11, ["Trail", 2, "touch"], b""), 1, table)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.primitives.wire.ids import NodeId
+from quorate.shards.node.classes import Classes
 from quorate.shards.node.identity import join_request
 from quorate.shards.replica.system.node_labels import machines_of_all, set_by_users
 from quorate.shards.replica.system.state import Member
@@ -18,7 +19,9 @@ def labels_sent(labels, machines=(Tally.__module__,)):
     config = NodeConfig(
         "n4", Path("n4"), address, address, address, {"n4": address}, labels=labels, machines=machines
     )
-    return join_request(config).labels
+    classes = Classes(machines)
+    classes.load()
+    return join_request(config, classes.seals).labels
 
 
 def test_state_machines_stay_usable_from_the_admission_of_a_node_that_has_them():

@@ -1,4 +1,4 @@
-"""From feature level 15 on, a user's state machine stores nothing that depends on Python's version or on line
+"""At feature level 15, a user's state machine stores nothing that depends on Python's version or on line
 numbers. ``packaging/test_machines_on_pythons.py`` compares real interpreters."""
 
 from __future__ import annotations
@@ -9,22 +9,23 @@ import re
 import pytest
 
 import quorate
-import quorate.testing
 from quorate.primitives.host.guarding import LOG_AGAIN_MS
-from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.machine.legacy import steps as machine_steps
+from quorate.primitives.types.machine.legacy.loading import load_copy
 from quorate.primitives.types.machine.legacy.rewriting import counting
-from quorate.primitives.types.machine.loading import load
 from tests.helpers import ledger
 from tests.helpers.drawn_machines.applied import Applied
 from tests.helpers.logged_group import LoggedGroup
+from tests.helpers.machine_modules import OLD_LEVEL, OldMachine
+from tests.helpers.machine_modules import level as level
+from tests.helpers.machine_modules import tested as tested
 
 PRICES = [0.1, 0.2, 0.3]
 IN_ORDER = [0.1 + 0.2 + 0.3] * 4
 
 
-def hosted(level=LEVEL):
-    load(ledger.__name__)
+def hosted(level=OLD_LEVEL):
+    load_copy(ledger.__name__)
     return Applied("Ledger", LoggedGroup(level))
 
 
@@ -49,8 +50,8 @@ async def test_only_old_entries_use_pythons_sum(next_python, level, sums):
     assert await host.call("a", 1, 1, "stored") == await host.call("a", 1, 1, "add", PRICES) == sums
 
 
-def test_a_tested_class_adds_like_a_node(next_python):
-    tested = quorate.testing.machine(ledger.Ledger)
+def test_queries_and_conversions_add_like_commands(next_python):
+    tested = OldMachine(ledger.Ledger)
     assert tested.call("add", PRICES) == tested.ask("sums", PRICES) == IN_ORDER
     tested.kind = ledger.Ledger2
     assert tested.call("stored")[0] < 1
@@ -103,6 +104,6 @@ async def test_the_log_has_the_line_without_repeating_it_for_each_call(mistake, 
     assert re.fullmatch(rf"the machine a: a command failed: {name} in Ledger.fail, line \d+", first)
 
 
-def test_a_query_names_the_line():
+def test_a_query_names_the_line(tested):
     with pytest.raises(quorate.QuorateError, match=r"KeyError in Ledger.look, line \d+"):
-        quorate.testing.machine(ledger.Ledger).ask("look")
+        tested(ledger.Ledger).ask("look")

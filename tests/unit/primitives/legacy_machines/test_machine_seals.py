@@ -8,7 +8,8 @@ import sys
 
 import pytest
 
-from quorate.primitives.types.machine.loading import CLASSES, NEW_FEATURES, SEALS, BadMachine, load
+from quorate.primitives.types.machine.legacy.loading import NEW_FEATURES, SEALS, load_copy
+from quorate.primitives.types.machine.loading import CLASSES, OLD_CLASSES, BadMachine
 from quorate.shards.replica.system.seals import changed
 
 pytestmark = pytest.mark.slow
@@ -78,7 +79,7 @@ LATER = "class Sealed2(Sealed, version=2):\n    def from_1(self): ...\n"
 def forget():
     for name in [name for name in sys.modules if name.startswith("sealed")]:
         del sys.modules[name]
-    for known in (CLASSES, NEW_FEATURES, SEALS):
+    for known in (CLASSES, OLD_CLASSES, NEW_FEATURES, SEALS):
         for version in (1, 2):
             known.pop(("Sealed", version), None)
 
@@ -95,7 +96,7 @@ def seal(tmp_path_factory, monkeypatch):
             (folder / name).parent.mkdir(exist_ok=True)
             (folder / name).write_bytes(text.replace(old, new).encode())
         monkeypatch.syspath_prepend(folder)
-        load(module)
+        load_copy(module)
         return SEALS["Sealed", 1]
 
     yield loaded
@@ -243,10 +244,10 @@ def test_a_seal_describes_the_modules_that_the_process_has_imported(seal):
     before, rules = seal(), sys.modules["sealed.rules"]
     with open(rules.__file__, "w") as file:
         file.write("def rule(): ...")
-    load("sealed.main")
+    load_copy("sealed.main")
     assert SEALS["Sealed", 1] == before
     importlib.reload(rules)
-    load("sealed.main")
+    load_copy("sealed.main")
     assert changed(before, SEALS["Sealed", 1]) == ["sealed.rules.rule"]
 
 
@@ -375,7 +376,7 @@ def test_the_seals_of_registries_are_the_same_in_every_release_and_on_every_pyth
 )
 def test_a_process_that_drops_a_reachable_assert_refuses_the_class(seal, source, is_refused):
     seal(files=with_plugin(source))
-    script = f"from {load.__module__} import load; load('sealed.main')"
+    script = f"from {load_copy.__module__} import load_copy; load_copy('sealed.main')"
     environment = os.environ | {"PYTHONOPTIMIZE": "1"}
     done = subprocess.run(
         [sys.executable, "-c", script],

@@ -1,4 +1,4 @@
-"""A bad call of a user's state machine harms only that state machine."""
+"""Below feature level 16, a bad call of a user's state machine harms only that state machine."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, QueryOp
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import CATALOG_ID
-from quorate.primitives.wire.records import Answer, Type, encode_entry
+from quorate.primitives.wire.records import Answer, Type
 from quorate.shards.runtime.process import machine_watchdog
 from quorate.shards.runtime.process.machine_watchdog import watching_machines
-from tests.helpers.compared_replicas import HERE, NODES, Called, Replicas
+from tests.helpers.compared_replicas import HERE, NODES, Called, OldGroup, Replicas
 from tests.helpers.local_group import Group, Session
 
 pytestmark = pytest.mark.slow
@@ -155,7 +155,7 @@ def test_an_exception_from_a_signal_handler_reaches_the_program() -> None:
 
     LIBRARY[0] = exit_once
     with pytest.raises(SystemExit):
-        risky(Group()).call("work")
+        risky(OldGroup()).call("work")
 
 
 @pytest.mark.parametrize("how", ["command", "timer", "session"])
@@ -209,7 +209,7 @@ def test_a_call_that_only_some_replicas_finish_affects_nothing_else(
 
 def test_a_halt_outlasts_a_restart_before_the_stop_is_logged(clock: Clock) -> None:
     LIBRARY[0] = clock.compute
-    group = Group()
+    group = OldGroup()
     machine = risky(group)
     machine.call("work")
     group.reload()
@@ -222,8 +222,8 @@ def test_a_halt_outlasts_a_restart_before_the_stop_is_logged(clock: Clock) -> No
 
 def test_below_its_level_only_queries_are_interrupted(clock: Clock) -> None:
     LIBRARY[0] = clock.compute
-    group = Group()
-    group.applier.apply(encode_entry(0, [], LEVEL_OF_INTERRUPTIONS - 1))
+    group = OldGroup()
+    group.entry_level = LEVEL_OF_INTERRUPTIONS - 1
     machine = risky(group)
     assert machine.call("work").code == Code.OK
     assert look(machine).code == Code.MACHINE_FAILED
@@ -236,7 +236,7 @@ def test_a_pause_interrupts_nothing(clock: Clock) -> None:
         clock.compute(0)
 
     LIBRARY[0] = pause
-    assert risky(Group()).call("work").code == Code.OK
+    assert risky(OldGroup()).call("work").code == Code.OK
 
 
 @pytest.mark.parametrize(("how", "share"), [("command", 1 / 4), ("timer", 1 / 2), ("query", 1 / 16)])
@@ -245,15 +245,15 @@ def test_a_slow_call_blocks_a_starved_node_no_longer_than_another(
 ) -> None:
     LIBRARY[0] = lambda: clock.starve(60, share)
     if how == "query":
-        assert look(risky(Group())).code == Code.MACHINE_FAILED
+        assert look(risky(OldGroup())).code == Code.MACHINE_FAILED
     else:
-        work(Group(), how)
+        work(OldGroup(), how)
     assert clock.cpu_s + clock.idle_s == machine_watchdog.CALL_S
 
 
 def test_a_starved_node_finishes_a_command_that_needs_little_cpu_time(clock: Clock) -> None:
     LIBRARY[0] = lambda: clock.starve(0.45, 1 / 16)
-    machine = risky(Group())
+    machine = risky(OldGroup())
     assert {machine.call("work").code for _ in range(5)} == {Code.OK}
 
 
@@ -266,13 +266,13 @@ def test_the_host_finishes_its_work_before_an_interruption(clock: Clock) -> None
         done.append(True)
 
     LIBRARY[0] = lambda: [write(), write()]
-    assert risky(Group()).call("work").code == Code.MACHINE_FAILED
+    assert risky(OldGroup()).call("work").code == Code.MACHINE_FAILED
     assert done == [True]
 
 
 def test_slow_commands_share_their_time_only_in_a_burst(clock: Clock) -> None:
     LIBRARY[0] = lambda: clock.compute(1.25)
-    group = Group()
+    group = OldGroup()
     machine = risky(group)
     for _ in range(5):
         assert machine.call("work").code == Code.OK
@@ -282,7 +282,7 @@ def test_slow_commands_share_their_time_only_in_a_burst(clock: Clock) -> None:
 
 def test_many_slow_queries_take_bounded_time_and_stop_nothing(clock: Clock) -> None:
     LIBRARY[0] = lambda: [clock.compute(1 / 64) for _ in range(1000)]
-    machine = risky(Group())
+    machine = risky(OldGroup())
     assert b"Risky.look, line" in look(machine).result
     assert machine.ask("worked") is False
     assert {look(machine).code for _ in range(200)} == {Code.MACHINE_FAILED}
@@ -294,7 +294,7 @@ def test_many_slow_queries_take_bounded_time_and_stop_nothing(clock: Clock) -> N
 
 def test_the_retry_of_an_interrupted_query_does_not_block_the_node_again(clock: Clock) -> None:
     LIBRARY[0] = lambda: [clock.compute(1 / 64) for _ in range(1000)]
-    machine = risky(Group())
+    machine = risky(OldGroup())
     for _ in range(4):
         assert look(machine).code == Code.MACHINE_FAILED
         clock.idle_s += 10
@@ -307,7 +307,7 @@ def test_the_retry_of_an_interrupted_query_does_not_block_the_node_again(clock: 
 def test_the_replay_of_an_interrupted_command_does_not_block_the_process_again(clock: Clock) -> None:
     LIBRARY[0] = lambda: [clock.compute(1 / 64) for _ in range(1000)]
     for _ in range(4):
-        work(Group(), "command")
+        work(OldGroup(), "command")
     assert clock.cpu_s < 2.5
 
 
@@ -328,7 +328,7 @@ def test_the_log_names_a_call_that_waits(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(machine_watchdog, "STUCK_S", 0.25)
     monkeypatch.setattr(machine_watchdog, "log", SimpleNamespace(error=lines.put))
     LIBRARY[0] = lambda: lines.put(lines.get())
-    machine = risky(Group())
+    machine = risky(OldGroup())
     with watching_machines((), handles_signals=True):
         revision = machine.call("work").revision
     assert lines.get().endswith(f"--stop-machine risky@{revision}")

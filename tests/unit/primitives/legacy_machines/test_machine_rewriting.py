@@ -1,5 +1,5 @@
 """What a node makes of a machine's source gives the same as the source itself. Sets are an exception; see
-``test_own_machine.py``."""
+``test_checked_copies.py``."""
 
 from __future__ import annotations
 
