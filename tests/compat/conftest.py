@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.former import RELEASES, take_former_release
+from tests.compat.former import RELEASES, VERSIONS, take_former_release
 
 
 @pytest.fixture(scope="session")
@@ -19,3 +19,9 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
 def former(releases: list[Path]) -> Path:
     """That of the first one."""
     return releases[0]
+
+
+@pytest.fixture(scope="session")
+def release_1_2(releases: list[Path]) -> Path:
+    """That of the last release whose replicas all run a state machine's calls."""
+    return releases[RELEASES.index(VERSIONS["1.2"])]

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import random
-import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,10 +12,10 @@ from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.verify.holding.__main__ import change_groups
 from quorate.bench.verify.holding.holders import Holders
-from quorate.primitives.errors import QuorateError, UpgradeNeeded
+from quorate.primitives.errors import UpgradeNeeded
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from tests.compat.former import BELOW_LEVEL, RELEASES
-from tests.compat.upgrading import change, upgrade, use_every_handle
+from tests.compat.upgrading import Counting, change, upgrade, use_every_handle
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import CODE
 from tests.helpers.nodeprocess import Cluster, a_cluster, refused
@@ -27,44 +24,6 @@ from tests.helpers.waiting import GUARD_S, wait_until
 pytestmark = pytest.mark.cluster
 LATEST = list(dict.fromkeys((RELEASES[-1], BELOW_LEVEL[-1])))
 """The last release. While that has today's level, also the last one whose upgrade raises the level."""
-
-
-class Counting:
-    """Increments a counter all the time. Each call must succeed, and count once."""
-
-    def __init__(self, url: str) -> None:
-        self._url = url
-        self._ends = threading.Event()
-        self.count = 0
-        self.error: BaseException | None = None
-
-    def _run(self) -> None:
-        try:
-            with blocking.connect(self._url) as client:
-                counter = client.counter("checked")
-                while not self._ends.wait(0.005):
-                    found = counter.increment(timeout=GUARD_S)
-                    self.count += 1
-                    assert found == self.count, f"{found} after {self.count} calls"
-        except (QuorateError, AssertionError, TimeoutError) as error:
-            self.error = error
-
-    def wait_for_more(self) -> None:
-        """Returns when a call has succeeded that began after this one."""
-        before = self.count
-        wait_until(lambda: self.error is not None or self.count >= before + 2)
-        assert self.error is None
-
-    @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        thread = threading.Thread(target=self._run)
-        thread.start()
-        try:
-            yield
-        finally:
-            self._ends.set()
-            thread.join()
-        assert self.error is None
 
 
 def change_under_load(cluster: Cluster, counting: Counting, *changes: tuple[str, Path]) -> None:

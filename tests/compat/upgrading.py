@@ -1,12 +1,16 @@
-"""Steps of an upgrade: change a node's release, raise the level, and use a release's client."""
+"""Steps of an upgrade: change a node's release, raise the level, use a release's client, and count calls."""
 
+import contextlib
 import subprocess
 import sys
+import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from quorate import QuorateError, blocking
 from tests.helpers.devprocess import ROOT, environment, quorate
 from tests.helpers.nodeprocess import Cluster
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 PROGRAM = ROOT / "tests" / "compat" / "everything.py"
 
@@ -34,3 +38,44 @@ def change(cluster: Cluster, name: str, code: Path) -> None:
 def upgrade(cluster: Cluster) -> tuple[int, str]:
     done = quorate("cluster", "upgrade", "-w", "simple", url=cluster.url("n1"))
     return done.returncode, done.stdout + done.stderr
+
+
+def _increment(client: blocking.Client) -> int:
+    return client.counter("checked").increment(timeout=GUARD_S)
+
+
+class Counting:
+    """Increments a counter all the time. Each call must succeed, and count once."""
+
+    def __init__(self, url: str, increment: Callable[[blocking.Client], int] = _increment) -> None:
+        self._url, self._increment = url, increment
+        self._ends = threading.Event()
+        self.count = 0
+        self.error: BaseException | None = None
+
+    def _run(self) -> None:
+        try:
+            with blocking.connect(self._url) as client:
+                while not self._ends.wait(0.005):
+                    found = self._increment(client)
+                    self.count += 1
+                    assert found == self.count, f"{found} after {self.count} calls"
+        except (QuorateError, AssertionError, TimeoutError) as error:
+            self.error = error
+
+    def wait_for_more(self) -> None:
+        """Returns when a call has succeeded that began after this one."""
+        before = self.count
+        wait_until(lambda: self.error is not None or self.count >= before + 2)
+        assert self.error is None
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        thread = threading.Thread(target=self._run)
+        thread.start()
+        try:
+            yield
+        finally:
+            self._ends.set()
+            thread.join()
+        assert self.error is None
