@@ -294,6 +294,7 @@ MOVED: Final = {
     "primitives.tree_machine": "primitives.types.tree.machine",
     "primitives.unreadable": "primitives.wire.unreadable",
     "primitives.value": "primitives.types.value.handle",
+    "primitives.types.machine.machine_base": "primitives.types.machine.base",
     "primitives.types.machine.machine_branches": "primitives.types.machine.unversioned.branches",
     "primitives.types.machine.machine_conversions": "primitives.types.machine.unversioned.conversions",
     "primitives.types.machine.machine_features": "primitives.types.machine.legacy.features",

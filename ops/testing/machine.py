@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -26,7 +26,7 @@ from quorate.primitives.types.machine.loading import machine_name, register
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.values import encode_arguments
 from quorate.primitives.wire.codec import Key, Value, read_key, read_value
-from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.records import (
@@ -97,7 +97,7 @@ class Caller:
         self._machine: Final = machine
         self.id: Final = machine._next_id()
         registered = machine._apply([encode_register(Register(self.id, 1, _TIMEOUT_MS))])
-        self.session: Final = int(registered.revision)
+        self.session: Final = int(decode_answer(registered).revision)
         """Its number, as ``self.session`` in the machine."""
         self._sequence = 0
 
@@ -151,8 +151,6 @@ class TestedMachine:
         self.kind = kind
         self.events: Final[list[tuple[Key, Value]]] = []
         """Key and value of each event that it has sent."""
-        self._due: Final[list[Record]] = []
-        """The due calls that have not run, because an earlier one has failed."""
         self._ids = 0
         self._now_ms = 0
         self._rows: Final = _Rows()
@@ -243,10 +241,8 @@ class TestedMachine:
         self._now_ms += math.ceil(seconds * 1000)
         applier = self._applier
         while True:
-            if not self._due and applier.runner.has_due:
-                self._due.extend(applier.runner.take_due())
-            if self._due:
-                self._run(self._due.pop(0))
+            if applier.runner.has_due:
+                self._run(*applier.runner.take_due())
             elif (due_ms := applier.next_deadline_ms) is not None and due_ms <= self._now_ms:
                 self._apply([encode_fire(Fire(_FIRES))])
             else:
@@ -256,29 +252,31 @@ class TestedMachine:
         self._ids += 1
         return self._ids.to_bytes(16, "big")
 
-    def _run(self, record: Record) -> Answer:
-        """Runs a call as a leader does, and applies its effects."""
+    def _run(self, *queue: Record) -> Answer:
+        """Runs calls as a leader does, and applies their effects. Returns the last answer, or raises
+        the first error."""
+        applier, answer = self._applier, b""
         with self._calling():
-            (records,) = self._applier.runner.run([record], [], self._now_ms, self.unix_ms)
-            return self._apply([encode_request(one) for one in records], records)
+            for record in queue:
+                (records,) = applier.runner.run([record], [], self._now_ms, self.unix_ms)
+                answer = self._apply([encode_request(one) for one in records])
+                applier.runner.on_applied(records)
+            failures = list(applier.comparing.failures)
+            applier.comparing.failures.clear()
+            if failures:
+                raise QuorateError(failures[0])
+            return (
+                _checked(decode_answer(answer)) if isinstance(queue[-1], Command) else decode_answer(answer)
+            )
 
-    def _apply(self, encoded: list[bytes], records: Sequence[Record] = ()) -> Answer:
-        """Applies an entry and takes its events. Returns its last answer, or raises the error in it."""
-        applier = self._applier
-        applied = applier.apply(encode_entry(self._now_ms, encoded, LEVEL))
-        applier.runner.on_applied(records)
-        applier.flush(self._rows)
+    def _apply(self, records: list[bytes]) -> bytes:
+        """Applies an entry, takes its events, and returns its last answer."""
+        applied = self._applier.apply(encode_entry(self._now_ms, records, LEVEL))
+        self._applier.flush(self._rows)
         for _, event_id, row in applied.events:
             event = read_event(event_id, row)
             self.events.append((read_key(event.key), read_value(event.value)))
-        failures = list(applier.comparing.failures)
-        applier.comparing.failures.clear()
-        if failures:
-            raise QuorateError(failures[0])
-        answer = applied.answers[-1]
-        if answer is None or (records and not isinstance(records[-1], Command)):
-            return Answer(Code.OK, Revision(0), b"")
-        return _checked(decode_answer(answer))
+        return applied.answers[-1] or b""
 
     @contextmanager
     def _calling(self) -> Iterator[None]:

@@ -372,6 +372,16 @@ class LiveRows(DictRows):
         except ValueError:
             return b""
 
+    def get(self, key: Key | None, default: Any = None) -> Value:
+        """Returns the value of ``key``, or ``default``."""
+        self._used.append(default)  # It stands for the row, even if the call fails before it stores it.
+        return super().get(key, default)
+
+    def pop(self, key: Key, default: Any = None) -> Value:
+        """Removes ``key`` and returns its value, or ``default``."""
+        self._used.append(default)
+        return super().pop(key, default)
+
     # These three decode no value, so the call's end has none to encode and compare.
 
     @shielded
