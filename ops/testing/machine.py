@@ -97,7 +97,7 @@ class Caller:
         self._machine: Final = machine
         self.id: Final = machine._next_id()
         registered = machine._apply([encode_register(Register(self.id, 1, _TIMEOUT_MS))])
-        self.session: Final = int(decode_answer(registered).revision)
+        self.session: Final = int(registered.revision)
         """Its number, as ``self.session`` in the machine."""
         self._sequence = 0
 
@@ -241,8 +241,8 @@ class TestedMachine:
         self._now_ms += math.ceil(seconds * 1000)
         applier = self._applier
         while True:
-            if applier.runner.has_due:
-                self._run(*applier.runner.take_due())
+            if due := applier.runner.take_due():
+                self._run(*due)
             elif (due_ms := applier.next_deadline_ms) is not None and due_ms <= self._now_ms:
                 self._apply([encode_fire(Fire(_FIRES))])
             else:
@@ -253,9 +253,9 @@ class TestedMachine:
         return self._ids.to_bytes(16, "big")
 
     def _run(self, *queue: Record) -> Answer:
-        """Runs calls as a leader does, and applies their effects. Returns the last answer, or raises
-        the first error."""
-        applier, answer = self._applier, b""
+        """Runs calls as a leader does, and applies their effects. Returns the last answer, or raises the
+        first error."""
+        applier = self._applier
         with self._calling():
             for record in queue:
                 (records,) = applier.runner.run([record], [], self._now_ms, self.unix_ms)
@@ -265,18 +265,16 @@ class TestedMachine:
             applier.comparing.failures.clear()
             if failures:
                 raise QuorateError(failures[0])
-            return (
-                _checked(decode_answer(answer)) if isinstance(queue[-1], Command) else decode_answer(answer)
-            )
+            return _checked(answer) if isinstance(record, Command) else answer
 
-    def _apply(self, records: list[bytes]) -> bytes:
+    def _apply(self, records: list[bytes]) -> Answer:
         """Applies an entry, takes its events, and returns its last answer."""
         applied = self._applier.apply(encode_entry(self._now_ms, records, LEVEL))
         self._applier.flush(self._rows)
         for _, event_id, row in applied.events:
             event = read_event(event_id, row)
             self.events.append((read_key(event.key), read_value(event.value)))
-        return applied.answers[-1] or b""
+        return decode_answer(applied.answers[-1] or b"")
 
     @contextmanager
     def _calling(self) -> Iterator[None]:
