@@ -16,6 +16,7 @@ from typing import Any, Final
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.cluster import Cluster
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_EFFECTS
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
@@ -242,8 +243,9 @@ def node_frames(data: bytes) -> None:
 class _Open:
     """A group with a primitive of each type."""
 
-    def __init__(self) -> None:
+    def __init__(self, level: int) -> None:
         self.group = Group()
+        self.group.entry_level = level
         self.session = Session(self.group)
         self.at: dict[int, tuple[SlotId, PrimitiveId]] = {
             type_: create(self.session, f"of {type_}", type_) for type_ in _TYPES
@@ -275,15 +277,22 @@ def commands(data: bytes) -> None:
         items = unpack(args)
     except ValueError:
         return
-    opened = _Open()
-    type_ = data[0] if data[0] in opened.at else _TYPES[data[0] % len(_TYPES)]
+    type_ = data[0] if data[0] in _TYPES else _TYPES[data[0] % len(_TYPES)]
+    if type_ == Type.MACHINE:
+        _run_command(LEVEL_OF_EFFECTS - 1, type_, data[1], items, body)
+    if type_ != Type.MACHINE or items:  # Otherwise the body stands for effects, which only a leader can log.
+        _run_command(0, type_, data[1], items, body)
+
+
+def _run_command(level: int, type_: int, op: int, items: list[Any], body: bytes) -> None:
+    opened = _Open(level)
     slot, primitive = opened.at[type_]
     session = opened.session
     for _ in range(2):
-        at = session.send(slot, primitive, 0, type_, data[1], items, body)
+        at = session.send(slot, primitive, 0, type_, op, items, body)
         answer = session.answers.get((slot, at))
         if answer is not None and answer.code == Code.MACHINE_FAILED:
-            raise Misread(f"the machine of type {type_} failed at command {data[1]} with {items!r}")
-    answer = opened.group.query(slot, primitive, 0, type_, data[1], items, body)
+            raise Misread(f"the machine of type {type_} failed at command {op} with {items!r}")
+    answer = opened.group.query(slot, primitive, 0, type_, op, items, body)
     if answer.code == Code.MACHINE_FAILED:
-        raise Misread(f"the machine of type {type_} failed at query {data[1]} with {items!r}")
+        raise Misread(f"the machine of type {type_} failed at query {op} with {items!r}")

@@ -116,9 +116,10 @@ STATEMENTS = [
     *(f'row["items"] = {place}' for place in PLACES.split()),
     "row.update(DEFAULTS)",
     'row.setdefault("items", EMPTY)',
+    'row = self.carts.get("bob", DEFAULTS)',
 ]
-ONLY_OLD = ['row["items"] = GROWING[1]', 'row["items"] = cached()', 'row = self.carts.get("bob", DEFAULTS)']
-"""These change a list that is new, that a cache hides, or that no row contains."""
+ONLY_OLD = ['row["items"] = GROWING[1]', 'row["items"] = cached()']
+"""These change a list that is new, or that a cache hides."""
 
 
 @pytest.fixture
