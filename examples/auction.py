@@ -5,7 +5,7 @@
     .venv/bin/python examples/auction.py bid lamp ann 10
     .venv/bin/python examples/auction.py bid lamp bob 12
 
-Every node runs the same bids in the same order, so all agree on the highest one, and on the moment when a lot
+The leader runs the bids one at a time, so all nodes agree on the highest one, and on the moment when a lot
 is sold, even if a node is lost in between.
 """
 

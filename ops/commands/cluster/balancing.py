@@ -90,7 +90,7 @@ async def _wait_for_new_logs(client: Client, cluster: Cluster) -> None:
     for node in nodes:
         while True:
             answer: NodeObservation = await administer(client, "observe", node["node"], "", 0)
-            if answer["status"]["level"] == LEVEL and not answer["status"].get("old_logs"):
+            if (answer["status"]["level"] or 0) >= LEVEL and not answer["status"].get("old_logs"):
                 break
             await trio.sleep(_POLL_S)
 
