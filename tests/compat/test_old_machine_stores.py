@@ -1,4 +1,4 @@
-"""State machines that releases 1.0 and 1.1 wrote open with the same rows, and go on to ``version=``."""
+"""State machines that previous releases wrote open with the same rows, and go on to ``version=``."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import signal
 import pytest
 
 from quorate import UpgradeNeeded, blocking
-from tests.compat.former import VERSIONS, take_former_release
+from quorate.primitives.levels import LEVEL_OF_VERSIONS
+from tests.compat.former import LEVELS, VERSIONS, take_former_release
 from tests.compat.state_of_level_14 import serving
 from tests.helpers.devprocess import quorate
 from tests.helpers.waiting import wait_until
@@ -79,8 +80,9 @@ def test_old_machines_keep_their_rows_and_go_on_to_a_declared_version(release, e
     with serving(data, module=NEW) as url, blocking.connect(url) as client:
         assert rows(client) == written
         wallets = [client.machine(name, kind="Wallet:4") for name in HISTORIES]
-        with pytest.raises(UpgradeNeeded):
-            wallets[0].call("pay", 5)
+        if LEVELS[VERSIONS[release]] < LEVEL_OF_VERSIONS:
+            with pytest.raises(UpgradeNeeded):
+                wallets[0].call("pay", 5)
         wait_until(lambda: quorate("cluster", "upgrade", url=url).returncode == 0)
         assert rows(client) == written
         with pytest.raises(UpgradeNeeded, match="still runs version 1"):
