@@ -45,7 +45,7 @@ SAMPLE: Final[dict[str, dict[str, str | int]]] = {
         "mark-behind-a-retry": "test_no_mark_follows_a_retry_that_is_not_applied_yet",
         "inherited-takes-unmarked": "test_a_new_leader_marks_the_takes_that_nobody_repeats",
     },
-    "dice": {"stamp-unchecked": 0},
+    "dice": {"stamp-unchecked": 1},
     "hung-disk": {"hung-disk-keeps-leading": 0},
     "leases-unit": {
         "expiry-before-the-lease-ends": "test_a_new_leader_restarts_all_leases",

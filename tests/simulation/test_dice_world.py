@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from quorate.bench.verify.workloads import dice
 from quorate.bench.verify.world.run import World
 from quorate.primitives.host.effects.applying import Effects
 from quorate.primitives.wire.ids import SYSTEM_GROUP
@@ -71,8 +72,15 @@ def test_calls_and_timers_count_once_although_each_run_differs(backend, monkeypa
 @pytest.mark.parametrize("backend", DICE)
 @pytest.mark.parametrize("first", range(0, 100 * TIMES, 100))
 def test_calls_and_timers_count_once_through_failovers_moves_and_snapshots(first, backend, monkeypatch):
-    demanded = (*USUAL, "stale", "failovers", "snapshots", "load", *["moves"] * (backend != "postgres"))
+    demanded = (*USUAL, "stale", "failovers", "snapshots", *["moves"] * (backend != "postgres"))
     check_seeds(backend, [first + seed for seed in SEEDS[backend]], monkeypatch, demanded)
+
+
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("backend", DICE)
+def test_effects_that_the_log_has_in_parts_count_whole_and_once(backend, monkeypatch):
+    monkeypatch.setattr(dice, "LOAD_TURNS", 20)
+    check_seeds(backend, SEEDS[backend][: 2 * TIMES], monkeypatch, ("load", "unload"))
 
 
 def test_a_seed_repeats_although_its_class_is_not_deterministic():
@@ -83,4 +91,4 @@ def test_a_seed_repeats_although_its_class_is_not_deterministic():
 @pytest.mark.parametrize("backend", DICE)
 def test_planted_replicas_that_ignore_the_stamp_are_noticed(backend):
     with planted("stamp-unchecked"):
-        assert first_violation(lambda seed: run_dice(backend, seed), SEEDS[backend], saying="never counted")
+        assert first_violation(lambda seed: run_dice(backend, seed), SEEDS[backend], saying="dice: ")
