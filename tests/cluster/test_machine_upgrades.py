@@ -142,13 +142,14 @@ def test_a_slow_conversion_is_refused_and_its_state_machine_goes_on(cluster):
             client.machine(name, kind="Sieve").call("put", length)
         done = run(cluster, "machine upgrade --all --kind Sieve:2 --timeout 60", "/sieves")
         assert done.returncode == 1
-        assert "too much CPU time in Sieve.from_1" in done.stderr
-        with pytest.raises(quorate.QuorateError, match="keeps version 1"):
+        assert "took too long in Sieve.from_1" in done.stderr
+        with pytest.raises(quorate.QuorateError, match="took too long"):
             client.machine("slow", kind="Sieve:2").call("put", 2)
+        assert client.machine("slow").version() == 1
         client.machine("slow").call("put", 1)
         client.machine("slow", kind="Sieve:2").call("put", 2)
         assert [client.machine(name).ask("conversions") for name in ("slow", "fast")] == [1, 1]
-    # Only the leader has tried the conversions, so it would differ if a try left anything behind.
+    # Only the leader has run the conversions, so it would differ if a failed one left anything behind.
     done = run(cluster, "status --hashes")
     assert done.returncode == 0, done.stdout + done.stderr
 

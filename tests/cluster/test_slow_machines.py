@@ -1,10 +1,9 @@
-"""A call of a user's state machine that does not end harms only that state machine, on real nodes."""
+"""A call of a user's state machine that does not end fails alone, on real nodes."""
 
 from __future__ import annotations
 
 import re
-import subprocess
-import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -13,26 +12,49 @@ from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.primitives.errors import QuorateError
 from tests.helpers.nodeprocess import a_cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
-MODULE = """import itertools, re, quorate
+MODULE = """import itertools, re, time, quorate
+
+def loop():
+    while True:
+        pass
+
+def sleeps():
+    while True:
+        time.sleep(0.01)
+
+def pattern():
+    re.fullmatch("(a+)+b", "a" * 99)
+
+def patterns():
+    while True:
+        re.fullmatch("(a+)+b", "a" * 18)
+
+def search():
+    return -1 in itertools.count()
 
 class Sluggish(quorate.StateMachine):
     rows = quorate.StateTable()
 
     @quorate.command
-    def match(self, length: int, times: int = 1) -> None:
-        self.rows[length] = True
-        for _ in range(times):
-            re.fullmatch("(a+)+b", "a" * length)
+    def note(self, key):
+        self.rows[key] = True
 
     @quorate.command
-    def search(self) -> bool:
-        return -1 in itertools.count()
+    def hang(self, how, runs):
+        with open(runs, "a") as file:
+            file.write(".")
+        self.note(how)
+        globals()[how]()
+
+    @quorate.command
+    def hang_later(self, how, runs):
+        self.after(0, self.hang, how, runs)
 
     @quorate.query
-    def matched(self) -> list[int]:
+    def noted(self):
         return list(self.rows)
 """
 FLAGS = ["--machine", "sluggish"]
@@ -43,80 +65,75 @@ def module(tmp_path: Path) -> None:
     (tmp_path / "sluggish.py").write_text(MODULE)
 
 
-@pytest.mark.parametrize("ordering", ["raft", "nopaxos"])
-def test_a_regular_expression_stops_its_machine_everywhere(tmp_path: Path, ordering: str) -> None:
+def check_that_it_fails_alone(client: blocking.Client, how: str, folder: Path, nodes: int) -> None:
+    """Runs a function of the module in a command and in a timer. A slow call may depose its leader, so each
+    node may run it, but only once."""
+    machine, of_command, of_timer = client.machine("slow", kind="Sluggish"), folder / "a", folder / "b"
+    machine.call("note", 1)
+    with client.lock("kept"):
+        with pytest.raises(QuorateError, match=r"took too long in Sluggish\.hang"):
+            machine.call("hang", how, str(of_command), timeout=GUARD_S)
+        machine.call("note", 2)
+        machine.call("hang_later", how, str(of_timer))
+        (failed,) = wait_until(lambda: list(machine.failed()))
+        machine.call("note", 3)
+    assert (failed.method, machine.ask("noted")) == ("hang", [1, 2, 3])
+    assert 1 <= len(of_command.read_text()) <= nodes
+    assert 1 <= len(of_timer.read_text()) <= nodes
+    assert client.status()["alarms"] == []
+
+
+@pytest.mark.parametrize(
+    ("how", "ordering"), [("loop", "raft"), ("sleeps", "raft"), ("pattern", "raft"), ("pattern", "nopaxos")]
+)
+def test_an_endless_command_or_timer_fails_alone(tmp_path: Path, how: str, ordering: str) -> None:
     with a_cluster(tmp_path, groups=1) as cluster:
+        cluster.log_level = "warning"
         cluster.start(*NAMES, more=[*FLAGS, "--ordering", ordering], folder=tmp_path)
         cluster.wait_until_ready(*NAMES)
         # The nodes share their CPUs with one another, and with other tests.
-        with blocking.connect(cluster.url(), session_timeout=60) as client:
-            machine = client.machine("slow", kind="Sluggish")
-            machine.call("match", 1)
-            with client.lock("kept"), pytest.raises(QuorateError, match="too much CPU time"):
-                machine.call("match", 99)
-            for name in NAMES:
-                alarms = wait_until(lambda name=name: cluster.status(name=name)["alarms"])
-                assert alarms[0]["differs"].endswith("Sluggish.match, line 10")
-                assert "Sluggish.match, line 10" in cluster.nodes[name].said()
-            assert machine.ask("matched") == [1]
+        with blocking.connect(cluster.url(), session_timeout=GUARD_S) as client:
+            check_that_it_fails_alone(client, how, tmp_path, len(NAMES))
+        assert "Sluggish.hang" in "".join(node.said() for node in cluster.nodes.values())
+        assert cluster.status("--hashes", name="n1")["hashes_missing"] == []
+
+
+@pytest.mark.parametrize("how", ["loop", "sleeps", "patterns"])
+def test_a_node_off_the_main_thread_interrupts_a_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, how: str
+) -> None:
+    """Only a signal interrupts a single regular expression, and only the main thread gets signals."""
+    monkeypatch.syspath_prepend(tmp_path)
+    with blocking.embedded(tmp_path / "data", groups=1, machines=["sluggish"], session_timeout=60) as client:
+        check_that_it_fails_alone(client, how, tmp_path, 1)
 
 
 def test_the_log_says_how_to_stop_a_call_that_cannot_be_interrupted(tmp_path: Path) -> None:
-    with a_cluster(tmp_path, groups=1) as cluster:
-        cluster.start(*NAMES, more=FLAGS, folder=tmp_path)
-        cluster.wait_until_ready(*NAMES)
-        with blocking.connect(cluster.url(), namespace="shop") as client:
+    """The timer is stored, so each leader would run it, also after a restart."""
+    runs = tmp_path / "runs"
+    with a_cluster(tmp_path, groups=1) as cluster, ExitStack() as ends:
+        ends.callback(lambda: cluster.kill(*cluster.nodes))  # A node that hangs in C ignores SIGTERM.
+
+        def restart(*flags: str) -> None:
+            cluster.kill(*cluster.nodes)
+            cluster.start(*NAMES, more=[*FLAGS, *flags], folder=tmp_path)
+            cluster.wait_until_ready(*NAMES)
+
+        restart()
+        with blocking.connect(cluster.url(), namespace="shop", session_timeout=GUARD_S) as client:
             machine = client.machine("slow", kind="Sluggish")
-            machine.call("match", 1)
+            machine.call("note", 1)
             client.counter("orders").increment()
-            with pytest.raises(TimeoutError):
-                machine.call("search", timeout=2)
+            machine.call("hang_later", "search", str(runs))
             nodes = cluster.nodes.values()
             advice = wait_until(
                 lambda: re.search(r"--stop-machine \S+@\d+(?=>)", "".join(n.said() for n in nodes))
             )
-            cluster.kill(*NAMES)
-            cluster.start(*NAMES, more=[*FLAGS, *advice[0].split()], folder=tmp_path)
-            cluster.wait_until_ready(*NAMES)
-        with blocking.connect(cluster.url(), namespace="shop") as client:
+            restart(*advice[0].split())
             assert client.counter("orders").get() == 1
+            wait_until(lambda: any("the leader was started with --stop-machine" in n.said() for n in nodes))
             with pytest.raises(QuorateError, match="--stop-machine"):
-                client.machine("slow").call("match", 2)
-
-
-def test_a_node_off_the_main_thread_interrupts_a_loop(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.syspath_prepend(tmp_path)
-    with blocking.embedded(tmp_path / "data", groups=1, machines=["sluggish"], session_timeout=60) as client:
-        machine = client.machine("slow", kind="Sluggish")
-        machine.call("match", 1)
-        with pytest.raises(QuorateError, match="too much CPU time"):
-            machine.call("match", 18, 90_000)
-        assert machine.ask("matched") == [1]
-
-
-def test_recover_gets_past_a_slow_call_in_the_log(tmp_path: Path) -> None:
-    with a_cluster(tmp_path, groups=1) as cluster:
-        # With this module, the call never ends, so it is in a log and in no state.
-        (tmp_path / "sluggish.py").write_text(MODULE.replace("range(times)", "range(self.search())"))
-        cluster.start(*NAMES, more=FLAGS, folder=tmp_path)
-        cluster.wait_until_ready(*NAMES)
-        with blocking.connect(cluster.url()) as client:
-            with pytest.raises(QuorateError, match="no command"):
-                client.machine("slow", kind="Sluggish").call("create")
-            with pytest.raises(TimeoutError):
-                client.machine("slow", kind="Sluggish").call("match", 99, timeout=2)
-            stuck = wait_until(
-                lambda: [name for name in NAMES if "--stop-machine" in cluster.nodes[name].said()]
-            )
-            cluster.kill(*NAMES)
-        (tmp_path / "sluggish.py").write_text(MODULE)
-        survivor = stuck[0]
-        command = [sys.executable, "-m", "quorate", "recover", survivor, "--yes", "--lock-wait", "0", *FLAGS]
-        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
-        assert "Sluggish.match, line 10" in done.stderr
-        cluster.start(survivor, more=FLAGS, folder=tmp_path)
-        cluster.wait_until_ready(survivor)
-        alarms = wait_until(lambda: cluster.status(name=survivor)["alarms"])
-        assert alarms[0]["machine"] == "slow"
+                machine.call("note", 2)  # The log has it after the timer's failure.
+            restart()
+            machine.call("note", 3)
+            assert ([one.method for one in machine.failed()], machine.ask("noted")) == (["hang"], [1, 3])

@@ -167,8 +167,8 @@ def install(computer: Computer) -> None:
     computer.run("rm", "-r", "/var/lib/quorate")
     site = computer.python("import sysconfig; print(sysconfig.get_path('purelib'))")
     computer.write(f"{site}/stuck.py", STUCK)
-    # The node would interrupt a query that uses CPU time.
-    computer.write(f"{site}/endless.py", "import time\ndef loop():\n    time.sleep(3600)\n")
+    # The node would interrupt a query that sleeps, or loops in Python.
+    computer.write(f"{site}/endless.py", "import itertools\ndef loop():\n    -1 in itertools.count()\n")
     computer.write("/etc/quorate.toml", SETTINGS)
 
 
