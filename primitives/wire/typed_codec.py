@@ -87,9 +87,13 @@ class _Form(NamedTuple):
     """Those of numbers and moments."""
     is_sorted: bool
     """The order of dicts."""
+    is_sent: bool = False
+    """Whether a program reads the result itself, as with ``model_validate``, which needs a model's
+    aliases."""
 
 
 _AS_GIVEN: Final = _Form(is_normal=False, is_sorted=False)
+_SENT: Final = _Form(is_normal=False, is_sorted=False, is_sent=True)
 _NORMAL: Final = _Form(is_normal=True, is_sorted=False)
 _COMPARED: Final = _Form(is_normal=True, is_sorted=True)
 
@@ -301,7 +305,7 @@ def _reason(error: Any) -> str:
 
 def plain_form(value: Any) -> Any:
     """Returns the lists, dicts and scalars that stand for a value. Raises TypeError or TooLarge."""
-    return _stored(value, (), _AS_GIVEN)
+    return _stored(value, (), _SENT)
 
 
 def _stored(value: Any, path: Path, form: _Form) -> Any:
@@ -314,7 +318,7 @@ def _stored(value: Any, path: Path, form: _Form) -> Any:
         return _stored(value.value, path, form)
     if (fields := fields_of(value)) is not None:
         if _is_model(type(value)):
-            return _stored(_with_sorted_fields(value, _dumped(value)), path, form)
+            return _stored(_with_sorted_fields(value, _dumped(value, form), form), path, form)
         return _stored_record(value, fields, path, form)
     if isinstance(value, Mapping):
         check_shows_all(value, path)
@@ -334,7 +338,7 @@ def _stored(value: Any, path: Path, form: _Form) -> Any:
 def _stored_record(value: Any, fields: dict[str, Any], path: Path, form: _Form) -> Any:
     parts = {name: _stored(part, (*path, name), form) for name, part in fields.items()}
     if not isinstance(value, msgspec.Struct):
-        return parts
+        return _with_aliases(type(value), parts) if form.is_sent else parts
     config = value.__struct_config__
     names = dict(zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True))
     tag = {} if config.tag_field is None else {config.tag_field: config.tag}
@@ -397,9 +401,11 @@ def _is_model(kind: Any) -> bool:
     return pydantic is not None and issubclass(kind, pydantic.BaseModel)
 
 
-def _dumped(model: Any) -> Any:
+def _dumped(model: Any, form: _Form) -> Any:
     """Returns the content of a pydantic model, as its serializers give it."""
     names = {} if _reads_names() else {"by_alias": True}
+    if form.is_sent:
+        names = {"by_alias": False}
     try:
         return model.model_dump(round_trip=True, warnings=False, **names)
     except (TypeError, ValueError):  # pydantic cannot dump a set of models, since dicts have no hash.
@@ -410,20 +416,42 @@ def _dumped(model: Any) -> Any:
         return own | (model.model_extra or {})
 
 
-def _with_sorted_fields(value: Any, dump: Any) -> Any:
+def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
     """Sorts the fields of the records in a model's dump, but no dict. That is the form that 0.9.0 stores."""
     if type(dump) not in (dict, list, tuple):
         return dump
     if _is_model(type(value)) and isinstance(value, sys.modules["pydantic"].RootModel):
-        return _with_sorted_fields(value.root, dump)
+        return _with_sorted_fields(value.root, dump, form)
     if type(dump) is not dict:
         is_alike = isinstance(value, list | tuple) and len(value) == len(dump)
-        return list(map(_with_sorted_fields, value, dump)) if is_alike else dump
+        return list(map(partial(_with_sorted_fields, form=form), value, dump)) if is_alike else dump
     if isinstance(value, Mapping):
-        return {key: _with_sorted_fields(value.get(key), part) for key, part in dump.items()}
+        return {key: _with_sorted_fields(value.get(key), part, form) for key, part in dump.items()}
     fields = fields_of(value) or {}
     names = sorted(dump) if dump.keys() <= fields.keys() else dump
-    return {name: _with_sorted_fields(fields.get(name), dump[name]) for name in names}
+    parts = {name: _with_sorted_fields(fields.get(name), dump[name], form) for name in names}
+    return _with_aliases(type(value), parts) if form.is_sent else parts
+
+
+def _with_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:
+    """Names the parts of a pydantic model or dataclass as its validation expects them. It would silently
+    take a field's default otherwise. Other records stay as they are."""
+    fields = kind.model_fields if _is_model(kind) else getattr(kind, "__pydantic_fields__", {})
+    config = kind.model_config if _is_model(kind) else getattr(kind, "__pydantic_config__", {})
+    if config.get("populate_by_name") or config.get("validate_by_name"):
+        return parts
+    renamed: dict[str, Any] = {}
+    for name, part in parts.items():
+        alias = fields[name].validation_alias if name in fields else None
+        alias = getattr(alias, "choices", [alias])[0] or name
+        *outer, last = path = getattr(alias, "path", [alias])
+        if not all(type(one) is str for one in path):
+            raise TypeError(f"{kind.__name__}.{name} has an alias with an index: send a dict instead")
+        place = renamed
+        for key in outer:
+            place = place.setdefault(key, {})
+        place[last] = part
+    return renamed
 
 
 def fields_of(value: Any) -> dict[str, Any] | None:

@@ -108,7 +108,9 @@ def refusal(machine: StateMachine, method: str, error: Exception) -> Result:
     """The answer to the caller of a method that raised this error."""
     name = type(machine).__name__
     _note(error)
-    if isinstance(error, CommandRefused):
+    # Compiled isinstance misses a user's subclass. Below level 16, that decides stored answers.
+    is_subclass = issubclass(type(error), CommandRefused) and has_level(machine, LEVEL_OF_EFFECTS)
+    if isinstance(error, CommandRefused) or is_subclass:
         return Code.REFUSED, str(error).encode(errors="replace")
     if isinstance(error, BrokeRule):
         return Code.MACHINE_FAILED, f"{name}.{method} was stopped: {error}".encode()

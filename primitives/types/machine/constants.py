@@ -36,6 +36,8 @@ _Result = TypeVar("_Result")
 
 ELEMENTS_MANY: Final = 10_000
 """Comparing this many keys and values adds about half a millisecond to each call."""
+_CACHE_LENGTH: Final = 1000
+"""A longer list or dict that calls change outside their rows is a cache, and is no longer compared."""
 _SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
 _CACHED: Final = type(cache(len))
 _PARTS: Final[dict[type, tuple[str, ...]]] = {
@@ -106,8 +108,10 @@ class _Contents:
         self._constants: Final = constants
         self._rows: Final = rows
         self._shared: dict[int, object] | None = None
-        self._lengths: Final = list(map(len, constants.containers))
-        self._elements: Final = list(chain.from_iterable(constants.views))
+        self._containers: Final = constants.containers
+        self._views: Final = constants.views
+        self._lengths: Final = list(map(len, self._containers))
+        self._elements: Final = list(chain.from_iterable(self._views))
 
     def restore(self) -> None:
         constants = self._constants
@@ -115,12 +119,12 @@ class _Contents:
             for function in constants.caches:  # A cache does not show its results, which may be lists.
                 function.cache_clear()
         # Equality would miss True in the place of 1, and another order of keys.
-        is_same = all(map(is_, chain.from_iterable(constants.views), self._elements))
-        if is_same and list(map(len, constants.containers)) == self._lengths:
+        is_same = all(map(is_, chain.from_iterable(self._views), self._elements))
+        if is_same and list(map(len, self._containers)) == self._lengths:
             return
         elements = iter(self._elements)
         changed: dict[int, tuple[Any, list[Any]]] = {}
-        for one, length in zip(constants.containers, self._lengths, strict=True):
+        for one, length in zip(self._containers, self._lengths, strict=True):
             views = _views(one)
             before = list(islice(elements, length * len(views)))
             if len(one) != length or not all(map(is_, chain(*views), before)):
@@ -130,6 +134,8 @@ class _Contents:
             self._shared = _contained(self._rows, changed)
         for one, before in changed.values():
             if self._shared is not None and id(one) not in self._shared:
+                if len(one) > _CACHE_LENGTH:
+                    constants.release(one)
                 continue
             if isinstance(one, list):
                 one[:] = before
@@ -170,7 +176,7 @@ class _Constants:
     """
 
     def __init__(self, kind: Any) -> None:
-        self.containers: Final[list[Any]] = []
+        self.containers: list[Any] = []
         self.caches: Final[list[Any]] = []
         self.sizes: Final[Counter[str]] = Counter()
         """The number of elements, by the name that leads to them."""
@@ -189,8 +195,13 @@ class _Constants:
                 waiting += (
                     item for item in named if type(item[1]) not in _SCALARS and id(item[1]) not in seen
                 )
-        self.views: Final = [view for one in self.containers for view in _views(one)]
+        self.views = [view for one in self.containers for view in _views(one)]
         kind._quorate_constants = self
+
+    def release(self, container: object) -> None:
+        """Stops comparing a list or dict."""
+        self.containers = [one for one in self.containers if one is not container]
+        self.views = [view for one in self.containers for view in _views(one)]
 
     def _visit(self, name: str, value: Any) -> Iterator[tuple[str, Any]]:
         """Notes an object, and yields those that it leads to."""

@@ -165,6 +165,48 @@ def test_pydantic_models_write_back():
     assert users.call("grant", ann, "a") == {"id": str(ann.id), "roles": ["a", "b"]}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("config", [{}, {"populate_by_name": True}, {"serialize_by_alias": True}])
+def test_a_model_with_aliases_arrives_in_the_form_that_it_reads(shop, config):
+    import pydantic
+    from pydantic import AliasChoices, AliasPath, Field
+
+    @pydantic.dataclasses.dataclass
+    class Note:
+        is_open: bool = Field(default=False, alias="isOpen")
+
+    class Line(pydantic.BaseModel):
+        model_config = config
+        gift_wrap: bool = Field(False, alias="giftWrap")
+        read: int = Field(0, validation_alias=AliasChoices("first", "second"))
+        written: int = Field(0, serialization_alias="out")
+        city: str = Field("", validation_alias=AliasPath("address", "city"))
+
+    cart = pydantic.create_model(
+        "Cart", all_lines=(list[Line], Field([], alias="allLines")), note=(Note, ...)
+    )
+    line = {"giftWrap": True, "second": 1, "written": 2, "address": {"city": "Ulm"}}
+    sent = cart.model_validate({"allLines": [line], "note": {"isOpen": True}})
+    fields, note = shop.ask("echo", sent, sent.note)
+    assert cart.model_validate(fields) == sent
+    assert Note(**note) == sent.note
+
+
+def test_a_growing_cache_is_no_longer_compared_after_each_call():
+    squares = {}
+
+    class Squares(quorate.StateMachine, version=1):
+        @quorate.command
+        def learn(self, count):
+            squares.update((number, number * number) for number in range(count))
+
+    machine = quorate.testing.machine(Squares)
+    assert any(one is squares for one in Squares._quorate_constants.containers)
+    machine.call("learn", 2000)
+    assert len(squares) == 2000
+    assert not any(one is squares for one in Squares._quorate_constants.containers)
+
+
 def test_another_class_cannot_give_a_table_a_second_name():
     with pytest.raises(TypeError, match=r"Renamed\.sales is a second name for the table Shop\.orders"):
 
