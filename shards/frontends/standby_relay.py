@@ -71,8 +71,12 @@ def describe_ports(config: NodeConfig) -> str:
         raise StartError(str(error)) from error
     flags = {"--allow-plaintext": config.allows_plaintext, "--allow-token-only": config.accepts_tokens}
     allows = tuple(flag for flag, is_given in flags.items() if is_given and hosts is not None)
-    machines = tuple(f"{name} {one}" for name, versions in known_versions().items() for one in versions)
-    return Ports(ports, hosts, secrets.token_bytes(16), allows=allows, machines=machines).encode()
+    return Ports(ports, hosts, secrets.token_bytes(16), allows=allows).encode()
+
+
+def describe_machines() -> tuple[str, ...]:
+    """Names the versions of users' state machines that this process has loaded."""
+    return tuple(f"{name} {one}" for name, versions in known_versions().items() for one in versions)
 
 
 class RelayedConnections:

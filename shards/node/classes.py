@@ -4,7 +4,8 @@ From level 16 on, a module is imported as usual, and may be edited. But every re
 log entries. While a node can meet such a call, it runs a checked copy of each module in place of the import,
 and compares seals; see ``shards/replica/system/seals.py``. It keeps that copy until it restarts.
 
-A node with an empty store learns the level only from the cluster. So it imports first, and may switch later.
+A process loads its modules when it knows the level, since a module may not survive a second import. Only an
+initial member cannot wait for that. It imports them, and switches if an older release bootstraps with it.
 """
 
 from __future__ import annotations
@@ -48,9 +49,14 @@ class Classes:
         self._imported: list[str] | None = None
         """The modules that :meth:`load` has added to the process."""
 
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the modules are loaded in either way."""
+        return self._imported is not None or bool(self.seals.seals)
+
     def load(self) -> None:
-        """Imports the modules, unless they are loaded in either way."""
-        if self._modules and self._imported is None and not self.seals.seals:
+        """Imports the modules, unless they are loaded."""
+        if self._modules and not self.is_loaded:
             before = set(sys.modules)
             self._load_each(load, "")
             self._imported = [name for name in sys.modules if name not in before]

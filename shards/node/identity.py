@@ -170,10 +170,10 @@ async def _admission(
         await check_ports(config, platform.network)  # Otherwise the cluster gets a member that cannot start.
 
     def request_for(member: Hello) -> JoinRequest:
-        if stored is None and (
-            member.levels.highest < LEVEL_OF_EFFECTS or member.features & Feature.CHECKS_SEALS
-        ):
+        is_old = member.levels.highest < LEVEL_OF_EFFECTS or member.features & Feature.CHECKS_SEALS
+        if is_old and not classes.is_loaded:
             classes.load_copies()
+        classes.load()
         return join_request(config, classes.seals)
 
     try:

@@ -101,7 +101,7 @@ async def run_node(
     """
     platform = platform or SystemPlatform()
     classes = Classes(config.machines, config.reseal) if prepared is None else prepared.classes
-    if not config.data.exists():
+    if not config.join and not config.data.exists():
         classes.load()  # A mistake in a module then leaves no directory.
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
@@ -133,10 +133,10 @@ async def run_node(
 @contextmanager
 def prepared_node(config: NodeConfig) -> Iterator[NodeFiles]:
     """Prepares a standby, which runs the node later, and again after each outage of its database. Raises
-    :class:`StartError` now if the node could not start. It reads the node's files and imports its modules
-    only here, so that a takeover neither waits for them nor fails because they have changed."""
+    :class:`StartError` now if the node could not start. It reads the node's files and imports its servers
+    only here, so that a takeover neither waits for them nor fails because they have changed. The standby
+    loads its state machines when it has read the cluster's feature level."""
     classes = Classes(config.machines, config.reseal)
-    classes.load()
     import_servers(config)
     if config.tracing:
         span_maker(config, SystemClock())
@@ -155,8 +155,10 @@ async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) 
     config, platform, storage = resources.config, resources.platform, resources.storage
     check_restored_starts_alone(config, storage.directory, storage.store)
     state = member_state(storage.store, storage.directory.store_id) if config.machines else None
-    resources.files.classes.prepare(state, [storage.store])
-    identity = await _identify(resources)
+    if state is not None:
+        resources.files.classes.prepare(state, [storage.store])
+    identity = await _identify(resources)  # A node that joins learns here how to load its classes.
+    resources.files.classes.load()
     parts = Parts(resources, identity, is_member=state is not None)
     servers = Servers(parts)
     parts.description.begin(servers.measured)

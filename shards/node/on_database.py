@@ -20,9 +20,8 @@ from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.version import VERSION
 from quorate.router.links.network import Network
 from quorate.shards.frontends.monitoring.database import DatabaseProcess
-from quorate.shards.frontends.standby_relay import StandbyPorts, describe_ports
+from quorate.shards.frontends.standby_relay import StandbyPorts, describe_machines, describe_ports
 from quorate.shards.logs import log
-from quorate.shards.node.classes import Classes
 from quorate.shards.node.node import RunningNode, prepared_node, run_node
 from quorate.shards.node.offline.recovering import read_state
 from quorate.shards.node.parts import NodeFiles
@@ -101,9 +100,9 @@ async def run_on_database(
         journal = PostgresJournal(connection, database.schema)
         roles = Roles(journal, host, settings, platform.clock, platform.random, seen=cache.seen)
         host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
-        host.after_report += Precedence(roles).check, partial(_report_warnings, roles, files)
+        host.after_report += Precedence(roles).check, partial(_update_report, roles, files)
         if config.machines:
-            roles.check_cache = partial(_check_classes, files.classes)
+            roles.check_cache = partial(_load_classes, roles, files)
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
         async with trio.open_nursery() as nursery:
@@ -117,20 +116,22 @@ async def run_on_database(
                 host.is_stopping.set()
 
 
-def _report_warnings(roles: Roles, files: NodeFiles) -> None:
-    """Adds the current warnings about this process's certificates to its next report."""
-    warnings = tuple(files.certificates.warnings)
-    roles.ports = Ports.decode(roles.settings.ports)._replace(warnings=warnings).encode()
+def _update_report(roles: Roles, files: NodeFiles) -> None:
+    """Adds the loaded state machines, and the current warnings about certificates, to the next report."""
+    ports, warnings = Ports.decode(roles.settings.ports), tuple(files.certificates.warnings)
+    roles.ports = ports._replace(warnings=warnings, machines=describe_machines()).encode()
 
 
-def _check_classes(classes: Classes, store: RocksStore) -> None:
-    """Below feature level 16, refuses edited state machines before the process stands by, so that a
-    deployment stops while the active process still runs. The node checks them again at each takeover."""
+def _load_classes(roles: Roles, files: NodeFiles, store: RocksStore) -> None:
+    """Loads the state machines before the process stands by. If it refuses them, a deployment stops while the
+    active process still runs. The node checks their seals again at each takeover."""
     store.load()
     try:
-        classes.prepare(read_state(store), [store])
+        # On the node's thread: a module may set state that belongs to a thread, such as decimal's context.
+        trio.from_thread.run_sync(files.classes.prepare, read_state(store), [store])
     except StartError as error:
         raise Incompatible(str(error)) from error
+    _update_report(roles, files)
 
 
 async def _run_roles(roles: Roles) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.shards.storage.database.journal import JournalState, Report
 from quorate.shards.storage.database.ports import Ports
-from quorate.shards.storage.database.roles import ACTIVE
+from quorate.shards.storage.database.roles import ACTIVE, LOADING
 
 
 def active_report(state: JournalState | None) -> Report | None:
@@ -19,5 +19,7 @@ def lacked_machines(report: Report, active: Report | None) -> list[str]:
     """The machines of users that only ``active`` knows. After a takeover, the process cannot run them."""
     told = Ports.decode(report.ports)
     if active is None or told.format == 1:  # Older releases do not name their machines.
+        return []
+    if report.role == LOADING and not told.machines:  # It loads them when it has read the journal.
         return []
     return sorted(set(Ports.decode(active.ports).machines).difference(told.machines))
