@@ -88,11 +88,18 @@ async def _wait_for_new_logs(client: Client, cluster: Cluster) -> None:
         one for one in cluster["nodes"] if one["connected"] and machines_in(tuple(one["labels"].items()))
     ]
     for node in nodes:
-        while True:
-            answer: NodeObservation = await administer(client, "observe", node["node"], "", 0)
-            if (answer["status"]["level"] or 0) >= LEVEL and not answer["status"].get("old_logs"):
-                break
-            await trio.sleep(_POLL_S)
+        try:
+            while True:
+                answer: NodeObservation = await administer(client, "observe", node["node"], "", 0)
+                if (answer["status"]["level"] or 0) >= LEVEL and not answer["status"].get("old_logs"):
+                    break
+                await trio.sleep(_POLL_S)
+        except BaseException:  # Also the command's timeout.
+            notice(
+                f"the level is raised, but {node['name']} may still have to run earlier calls of your state "
+                "machines: repeat this command before you edit their classes"
+            )
+            raise
 
 
 async def rebalance(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -85,7 +86,10 @@ class Calling:
         watchdog = WATCHDOG.get()
         if watchdog is None or watchdog.shares_signals:
             draft.start_over()
-            if type(self._attempt(draft, identity, function)[1]) is not type(error):
+            again: BaseException | None = None
+            with suppress(Exception):  # Then, too, the first error has not come again.
+                again = self._attempt(draft, identity, function)[1]
+            if type(again) is not type(error):
                 raise error
         draft.log_failure(f"{type(error).__name__} in {draft.instance.machine.place(draft, error)}")
         raise CallFailed(f"{type(error).__name__} in {draft.config.decode(errors='replace')}")

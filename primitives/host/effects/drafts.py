@@ -224,7 +224,7 @@ class Draft(Context):
     def alive(self, session: int) -> bool:
         is_alive = self._sessions.is_alive_in(self.instance.key[0], session)
         if is_alive:
-            self._alive[session] = None
+            self._alive[int(session)] = None  # Replicas cannot decode an equal float.
         return is_alive
 
     def arm(self, deadline_ms: int, payload: bytes) -> bytes:

@@ -68,7 +68,7 @@ class MachineCalls:
             self._is_marked = True
             proposals.add(encode_internal(MARK), MARK, NO_REPLY)
         # Otherwise calls enter the log as they are. The group refuses them, and their clients resend them.
-        if applier is None or not applier.takes_effects or not applier.has_compared:
+        if applier is None or not applier.takes_effects or not (proposals.waiting or applier.has_compared):
             return
         may_run = may_run and self._has_inherited
         if may_run and applier.runner.has_due:

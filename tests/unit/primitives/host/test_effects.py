@@ -33,6 +33,10 @@ TYPE = MachineMachine.TYPE
 RUNS: list[str] = []
 
 
+class Declined(quorate.CommandRefused):
+    pass
+
+
 class Drawing(quorate.StateMachine, version=1):
     rows = quorate.StateTable()
 
@@ -57,7 +61,7 @@ class Drawing(quorate.StateMachine, version=1):
     @quorate.command
     def refuse(self):
         self.rows["refused"] = True
-        raise quorate.CommandRefused("no")
+        raise Declined("no")
 
     @quorate.command
     def fill(self, count):
@@ -221,6 +225,11 @@ def test_effects_on_top_of_refused_ones_consume_no_sequence_number(pair):
     assert pair.do(second) == 1
 
 
+def test_a_subclass_of_command_refused_is_a_refusal(pair):
+    pair.propose(pair.call(pair.ann, "refuse"))
+    assert [(one.code, one.result) for one in pair.apply()] == [(Code.REFUSED, b"no")]
+
+
 def test_a_refusal_from_another_state_is_stale_too(pair):
     pair.log.append(Expire(pair.bob.id, pair.bob.number))
     pair.propose(pair.call(pair.bob, "add"), pair.call(pair.ann, "refuse"))
@@ -232,6 +241,11 @@ def test_a_call_that_saw_a_session_alive_is_stale_after_its_end(pair):
     check = pair.call(pair.ann, "check", pair.bob.number)
     assert pair.do(check) == Code.OUT_OF_ORDER
     assert pair.do(check) is False
+
+
+@pytest.mark.interpreted
+def test_a_float_that_equals_a_session_gives_effects_that_replicas_can_decode(pair):
+    assert pair.do(pair.call(pair.ann, "check", float(pair.bob.number))) is True
 
 
 def test_a_call_that_is_out_of_order_does_not_run(pair):
