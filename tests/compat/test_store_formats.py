@@ -23,6 +23,7 @@ from tests.compat import (
     state_of_level_13,
     state_of_level_14,
     state_of_level_15,
+    state_of_level_16,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -182,3 +183,10 @@ def test_a_store_of_level_15_refuses_an_edited_state_machine(tmp_path: Path) -> 
         state_of_level_14.serving(tmp_path / "data", module=edited),
     ):
         pass
+
+
+@pytest.mark.slow
+def test_a_store_of_level_16_opens_with_an_edited_class_and_the_effects_of_its_calls(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_16.tar.xz", tmp_path)
+    with state_of_level_14.serving(tmp_path / "data", module=state_of_level_16.EDITED) as url:
+        state_of_level_16.check(url)
