@@ -19,9 +19,11 @@ from tests.helpers.waiting import GUARD_S, wait_until
 pytestmark = pytest.mark.cluster
 
 ORDERS = """
+import prometheus_client
 import quorate
 
 FEE = 1
+prometheus_client.Counter("imports", "A second import in one process fails here.")
 
 class Orders(quorate.StateMachine, version=1):
     counts = quorate.StateTable()
@@ -201,6 +203,14 @@ def test_a_node_joins_a_cluster_of_release_1_2_only_with_an_unedited_class(hosts
     succeed(hosts, "rebalance")
     assert hosts.add() == 2
     check_replicas(hosts, 3)
+
+
+@pytest.mark.long("releases")
+def test_a_node_that_joins_a_cluster_of_release_1_2_runs_its_module_once(hosts, release_1_2):
+    hosts.start(ORDERS, code=release_1_2)
+    hosts.start(ORDERS, "--join", hosts.peers[0], host=1)
+    with blocking.connect(hosts.url) as client:
+        assert orders_of(client).call("add", timeout=GUARD_S) == 1
 
 
 @pytest.mark.long("releases")
