@@ -111,7 +111,14 @@ def begin_retry(machine: StateMachine) -> None:
 
 def finish(machine: StateMachine) -> None:
     """Ends a successful call: stores the lists and dicts that it has changed in place."""
-    for table in machine._quorate_tables.values():
+    earlier: list[DictRows] = []
+    for (name, codec), table in machine._quorate_tables.items():
+        # If a conversion has changed a row as both types, that of the class itself counts.
+        if table._siblings and getattr(getattr(type(machine), name, None), "_codec", codec) is not codec:
+            earlier.append(table)
+        else:
+            table.store_lent()
+    for table in earlier:
         table.store_lent()
     machine._quorate_tables.clear()
 
@@ -167,7 +174,11 @@ class StateTable:
             return Rows(self.name, machine._view, machine._context)
         tables, key = machine._quorate_tables, (self.name, self._codec)
         if key not in tables:
-            tables[key] = self._open(machine)
+            rows = self._open(machine)
+            for (name, _), other in tables.items():
+                if name == self.name:
+                    rows._link(other)
+            tables[key] = rows
         return tables[key]
 
     def _open(self, machine: StateMachine) -> DictRows:

@@ -206,9 +206,9 @@ def _next_row(rows: Iterator[tuple[bytes, bytes]]) -> tuple[bytes, bytes] | None
 
 class DictRows(Rows, MutableMapping[Any, Any]):
     """A table with a dict's methods, in queries and from feature level 14 on. A call has one such object for
-    each table."""
+    each table, and in a conversion one for each type of that table."""
 
-    __slots__ = ("_lent", "_reads")
+    __slots__ = ("_lent", "_reads", "_siblings")
     _key = staticmethod(stored_key)
     __hash__ = Rows.__hash__
 
@@ -217,6 +217,13 @@ class DictRows(Rows, MutableMapping[Any, Any]):
         self._reads: Final = reads
         self._lent: Final[dict[bytes, tuple[Value, bytes]]] = {}
         """By key: the list or dict that :meth:`setdefault` returned, and its stored form."""
+        self._siblings: Final[list[DictRows]] = []
+
+    def _link(self, other: DictRows) -> None:
+        """Tells two objects that they show the same rows, as different types. A write through one then ends
+        the other's object for that row, which would overwrite it at the call's end."""
+        self._siblings.append(other)
+        other._siblings.append(self)
 
     def _read(self) -> TableView | None:
         self._number = self._number or _find_table(self._view, self._name)
@@ -243,6 +250,8 @@ class DictRows(Rows, MutableMapping[Any, Any]):
     def _set(self, key: bytes, row: bytes | None) -> None:
         write_row(self._context(), self._name, key, row)
         self._lent.pop(key, None)
+        for sibling in self._siblings:
+            sibling._lent.pop(key, None)
 
     def setdefault(self, key: Key, default: Any = None) -> Value:
         """Returns the value of ``key``, which becomes ``default`` if it is missing. Changes to a returned

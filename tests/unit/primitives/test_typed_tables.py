@@ -119,16 +119,30 @@ def test_a_row_that_was_only_read_is_not_stored_with_a_new_field(shop):
     assert shop.call("read", 1)["tag"] == shop.call("read", 1)["tag"]
 
 
-def test_a_conversion_reads_the_previous_type_through_super(shop):
+def test_a_conversion_reads_the_previous_type_and_never_stores_it_over_its_own_writes(shop):
     class InCents(Shop, version=2):
         orders = quorate.StateTable(type=OrderInCents)
+        plain = quorate.StateTable(type=OrderInCents)
 
         def from_1(self):
             for number, order in super().orders.items():
-                self.orders[number] = OrderInCents(int(100 * order.price))
+                order.price *= 100
+                self.orders[number] = OrderInCents(int(order.price))
+                order.notes.clear()
+            super().orders[3] = Order(Decimal(3))
+            super().orders[3].notes.append("removed")
+            del self.orders[3]
+            super().plain[1] = {"cents": 1}
+            super().plain[1]["cents"] = 2
+            self.plain[1].cents = 3
+
+        @quorate.query
+        def all(self):
+            return [list(self.orders.items()), self.plain[1]]
 
     shop.kind = InCents
-    assert shop.call("read", 1) == {"cents": 150}
+    shop.upgrade()
+    assert shop.ask("all") == [[[1, {"cents": 150}]], {"cents": 3}]
 
 
 def test_a_row_of_another_form_is_named_with_the_remedy(shop):
