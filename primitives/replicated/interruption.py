@@ -34,6 +34,8 @@ class Call:
         """For a query, the hash of its method and arguments."""
         self.identity: object = None
         """For a call that only the leader runs: a hashable value that its resends have, too."""
+        self.is_due = False
+        """Whether that call is a timer or hook."""
         self.is_rehearsal = False
         """Whether it is a query that only measures whether a command would end in time."""
         self.is_limited = True

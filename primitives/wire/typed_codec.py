@@ -308,6 +308,16 @@ def plain_form(value: Any) -> Any:
     return _stored(value, (), _SENT)
 
 
+def check_models(value: Any) -> None:
+    """Raises TypeError if a pydantic model in a value would not come back equal from its plain form, as with
+    an excluded field."""
+    if _is_model(type(value)):
+        typed_codec(type(value), False).encode(value)
+    elif type(value) not in _SCALARS:
+        for part in (_parts(value) or {}).values():
+            check_models(part)
+
+
 def _stored(value: Any, path: Path, form: _Form) -> Any:
     """Returns what is stored for a value. Raises TypeError or TooLarge."""
     if type(value) in _SCALARS:

@@ -104,7 +104,7 @@ class Calling:
                 return function(), None
             kind = instance.config.decode(errors="replace")
             call = Call(draft.name, kind, self._group, draft.revision, draft.log_time_ms)
-            call.identity = identity
+            call.identity, call.is_due = identity, not draft.session
             if not watchdog.forbids(call, instance.key[1].revision):
                 return watchdog.run(call, function), None
             reason = f"the leader was started with --stop-machine for {draft.name}: restart it without that"

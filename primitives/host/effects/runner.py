@@ -169,9 +169,13 @@ class Runner:
             prepared.append(self._output)
         return prepared
 
-    def _has_taken(self, seconds: float) -> bool:
+    def elapsed_s(self) -> float:
+        """Returns the time since :meth:`run` began; 0 without a watchdog, which has the clock."""
         watchdog = WATCHDOG.get()
-        return self._calls > 0 and watchdog is not None and watchdog.now_s() - self._began_s > seconds
+        return 0.0 if watchdog is None else watchdog.now_s() - self._began_s
+
+    def _has_taken(self, seconds: float) -> bool:
+        return self._calls > 0 and self.elapsed_s() > seconds
 
     def _follow(self, record: Record) -> None:
         """Notes the sequence numbers that a record will consume."""

@@ -60,7 +60,9 @@ def encode_output(value: Any) -> bytes:
         return sent_value(value)
     except TypeError:
         pass
-    return _encode_typed(value)
+    from quorate.primitives.wire.typed_codec import plain_form  # It loads msgspec.
+
+    return encode_value(plain_form(value))
 
 
 def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
@@ -73,13 +75,11 @@ def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
         return encode_value(as_builtins(list(arguments)))
     except TypeError:
         pass
-    return _encode_typed(arguments)
+    from quorate.primitives.wire.typed_codec import check_models, plain_form  # It loads msgspec.
 
-
-def _encode_typed(value: Any) -> bytes:
-    from quorate.primitives.wire.typed_codec import plain_form  # It loads msgspec.
-
-    return encode_value(plain_form(value))
+    data = encode_value(plain_form(arguments))
+    check_models(arguments)
+    return data
 
 
 def _plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:

@@ -58,18 +58,18 @@ class MachineCalls:
         if self._applying.opened is not None:
             self._applying.opened.runner.clear()
 
-    def run(self, log_time_ms: int, *, may_run: bool) -> None:
+    def run(self, log_time_ms: int, *, may_run: bool) -> int:
         """Runs the queued and the due calls, as far as one round allows, and makes the rest of the queue
-        wait. Without ``may_run``, all calls wait."""
+        wait. Without ``may_run``, all calls wait. Returns how long they ran, in µs."""
         if self._levels.cluster < LEVEL_OF_EFFECTS:
-            return
+            return 0
         proposals, applier = self._proposals, self._applying.opened
         if self._must_mark and self._has_inherited:
             self._is_marked = True
             proposals.add(encode_internal(MARK), MARK, NO_REPLY)
         # Otherwise calls enter the log as they are. The group refuses them, and their clients resend them.
         if applier is None or not applier.takes_effects or not (proposals.waiting or applier.has_compared):
-            return
+            return 0
         may_run = may_run and self._has_inherited
         if may_run and applier.runner.has_due:
             for due in applier.runner.take_due():
@@ -80,10 +80,10 @@ class MachineCalls:
             first += 1
         proposals.waiting = len(queue) - first
         if not proposals.waiting:
-            return
+            return 0
         proposals.keep_order()  # Effects that overtake others are stale.
         if not may_run or not applier.runner.may_run:
-            return
+            return 0
         replacements = applier.runner.run(
             [record for _, record, _ in queue],
             [record for record, _ in self._applying.waiters.unapplied()],
@@ -100,3 +100,4 @@ class MachineCalls:
             )
         proposals.waiting = len(queue) - len(replacements)
         proposals.replace(prepared + queue[len(replacements) :])
+        return int(1e6 * applier.runner.elapsed_s())

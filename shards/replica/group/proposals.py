@@ -95,6 +95,13 @@ class Waiters:
         if entry is not None:
             entry.written_us = now_us
 
+    def note_run(self, proposed_us: int, run_us: int) -> None:
+        """Records, for latency metrics, that users' state machines ran for ``run_us`` before the entries of
+        the round ``proposed_us``. A round reads the clock only once, so that would count as the sync."""
+        for entry in self._entries.values():
+            if entry.proposed_us == proposed_us:
+                entry.run_us = run_us
+
     def synced(self, last: Index, now_us: int) -> None:
         """Records, for latency metrics, that the proposed entries up to the index ``last`` became durable on
         this node at ``now_us``."""

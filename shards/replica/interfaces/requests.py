@@ -71,6 +71,7 @@ class ProposedEntry:
         "origins",
         "proposed_us",
         "records",
+        "run_us",
         "synced_us",
         "term",
         "written_us",
@@ -87,6 +88,8 @@ class ProposedEntry:
         self.arrived_us: Final = arrived_us
         """When the first of the entry's records arrived."""
         self.proposed_us: Final = proposed_us
+        self.run_us = 0
+        """How long users' state machines ran in the round of ``proposed_us``, before the proposal."""
         self.written_us = proposed_us
         """When the entry was appended to this node's log. With NOPaxos, that is a round trip after the
         proposal."""

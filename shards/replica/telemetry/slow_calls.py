@@ -63,7 +63,8 @@ class SlowCalls:
         for record in calls:
             count += len(record.args) if isinstance(record, CommandBatch) else 1
         committed_us = entry.committed_us or now_us
-        sync_us = max(0, min(entry.synced_us or committed_us, committed_us) - entry.written_us)
+        sent_us = min(entry.proposed_us + entry.run_us, committed_us)
+        sync_us = max(0, min(entry.synced_us or committed_us, committed_us) - max(entry.written_us, sent_us))
         self._add(
             count,
             now_us,
@@ -75,8 +76,8 @@ class SlowCalls:
                 "total_ms": _ms(now_us - entry.arrived_us),
                 "queue_ms": _ms(entry.proposed_us - entry.arrived_us),
                 "sync_ms": _ms(sync_us),
-                "replication_ms": _ms(committed_us - entry.proposed_us - sync_us),
-                "apply_ms": _ms(now_us - committed_us),
+                "replication_ms": _ms(committed_us - sent_us - sync_us),
+                "apply_ms": _ms(now_us - committed_us + sent_us - entry.proposed_us),
             },
         )
 

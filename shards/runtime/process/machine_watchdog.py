@@ -38,7 +38,7 @@ from quorate.shards.logs import log
 LEADER_CALL_S: Final = 0.55
 """CPU time of a call that only the leader runs. Followers begin an election after 0.5 to 1 s."""
 LEADER_CALL_MIN_S: Final = 0.1
-"""CPU time of such a call while its class has a debt of ``DEBT_S``, from a burst of interrupted calls."""
+"""CPU time of such a call while interrupted calls have given its state machine a debt of ``DEBT_S``."""
 OVERDUE_FACTOR: Final = 4
 """Such a call is overdue after this many times its CPU time."""
 DEPOSING_S: Final = 0.25
@@ -141,7 +141,8 @@ class _Watchdog:
         self._running: _Running | None = None
         self._debts: Final[dict[tuple[str, object], tuple[float, float]]] = {}
         """The debt, and the ``_repaid_s`` at which it was noted. A class has one for its queries, one for its
-        rehearsals, one for the calls that only a leader runs, and one for other commands in each group."""
+        rehearsals, and below feature level 16 one for its commands in each group. From that level on, each
+        state machine has one for its commands, and one for its due calls."""
         self._interrupted: dict[tuple[str, int], float] = {}
         """By the ``_identity`` of a call: when it was interrupted."""
         self._slow: dict[object, _SlowCall] = {}
@@ -193,7 +194,7 @@ class _Watchdog:
         slow, began_s = self._slow.get(call.identity), monotonic()
         if slow is not None and slow.refusal is not None and began_s < slow.ended_s + RETRIED_S:
             raise slow.refusal
-        key = (call.kind, "leader")
+        key = (call.name, "due" if call.is_due else "command")  # A client's calls must not fail timers.
         debt_s = self._debt_s(key, call)
         limit_s = LEADER_CALL_S if debt_s < DEBT_S else LEADER_CALL_MIN_S
         try:

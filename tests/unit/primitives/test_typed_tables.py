@@ -206,6 +206,15 @@ def test_a_model_with_aliases_arrives_in_the_form_that_it_reads(shop, config):
     assert Note(**note) == sent.note
 
 
+@pytest.mark.slow
+def test_an_argument_that_would_lose_a_field_is_refused(shop):
+    import pydantic
+
+    visit = pydantic.create_model("Visit", pin=(str, pydantic.Field("", exclude=True)))
+    with pytest.raises(TypeError, match="pin"):
+        shop.ask("echo", [visit(pin="1")])
+
+
 def test_a_growing_cache_is_no_longer_compared_after_each_call():
     squares = {}
 

@@ -25,6 +25,14 @@ def entry(*records: Record, synced_us: int = 0) -> ProposedEntry:
     return made
 
 
+def test_the_time_in_a_users_state_machine_counts_as_the_operation_and_not_as_the_sync() -> None:
+    slow, made = SlowCalls(50), entry(PUT, synced_us=93_000)
+    made.run_us = 80_000
+    slow.add_entry(GROUP, made, 101_000)
+    (line,) = slow.take(101_000)
+    assert (line["sync_ms"], line["replication_ms"], line["apply_ms"]) == (10.0, 7.0, 81.0)
+
+
 def test_a_command_is_noted_with_where_its_time_went() -> None:
     slow = SlowCalls(500)
     slow.add_entry(GROUP, entry(Fire(1), PUT, PUT, synced_us=13_000), 600_000)

@@ -18,9 +18,9 @@ def short_limits(monkeypatch):
     monkeypatch.setattr(machine_watchdog, "LEADER_CALL_MIN_S", 0.03)
 
 
-def run(function, identity=1):
-    call = Call("shop", "Shop", 1, 1, 0)
-    call.identity = identity
+def run(function, identity=1, name="shop", is_due=False):
+    call = Call(name, "Shop", 1, 1, 0)
+    call.identity, call.is_due = identity, is_due
     return WATCHDOG.get().run(call, function)
 
 
@@ -77,6 +77,25 @@ def test_the_hosts_code_is_never_interrupted_halfway(place):
 
     place(scenario)
     assert steps == ["began", "ended"]
+
+
+def test_a_burst_of_endless_commands_shortens_only_the_commands_of_its_state_machine(monkeypatch):
+    def compute():
+        end_s = time.thread_time() + 0.1
+        while time.thread_time() < end_s:
+            pass
+
+    monkeypatch.setattr(machine_watchdog, "DEBT_S", 0.001)
+    monkeypatch.setattr(machine_watchdog, "_repaid_s", lambda call: 0)
+    monkeypatch.setattr(machine_watchdog, "OVERDUE_FACTOR", 1000)
+    with watching_machines([], handles_signals=True):
+        with pytest.raises(Interrupted):
+            run(compute_for_ever)
+        monkeypatch.setattr(machine_watchdog, "LEADER_CALL_S", 60)
+        with pytest.raises(Interrupted):
+            run(compute, identity=2)
+        run(compute, identity=3, is_due=True)
+        run(compute, identity=4, name="other")
 
 
 def test_a_call_that_may_have_deposed_its_leader_twice_is_refused(monkeypatch):

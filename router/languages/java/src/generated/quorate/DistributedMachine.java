@@ -33,7 +33,8 @@ public final class DistributedMachine<K, V> {
     /**
      * Runs the command with this name, and returns its result. An argument such as a dataclass, a
      * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
-     * typed map stores.
+     * typed map stores, with all its fields. Throws InvalidArgumentException for a model that would not
+     * come back equal from that form.
      *
      * @param options <code>timeout</code>
      */
@@ -169,7 +170,8 @@ public final class DistributedMachine<K, V> {
         /**
          * Runs the command with this name, and returns its result. An argument such as a dataclass, a
          * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
-         * typed map stores.
+         * typed map stores, with all its fields. Throws InvalidArgumentException for a model that would not
+         * come back equal from that form.
          *
          * @param options <code>timeout</code>
          */
@@ -278,7 +280,8 @@ public final class DistributedMachine<K, V> {
         /**
          * Runs the command with this name, and returns its result. An argument such as a dataclass, a
          * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
-         * typed map stores.
+         * typed map stores, with all its fields. Throws InvalidArgumentException for a model that would not
+         * come back equal from that form.
          *
          * @param options <code>timeout</code>
          */
