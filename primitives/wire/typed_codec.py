@@ -467,7 +467,7 @@ def _with_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:
 def fields_of(value: Any) -> dict[str, Any] | None:
     """Returns the fields that a record has set. None if the value is no record."""
     kind: Any = type(value)
-    names = _field_names(kind)
+    names = field_names(kind)
     if names is None:
         return None
     found = {name: part for name in names if (part := getattr(value, name, _UNSET)) is not _UNSET}
@@ -479,19 +479,25 @@ def fields_of(value: Any) -> dict[str, Any] | None:
 def with_fields(value: Any, change: Callable[[Any], Any]) -> Any:
     """Returns a copy of a record, with ``change`` applied to each field. None if the value is no record."""
     kind: Any = type(value)
-    names = _field_names(kind)
+    names = field_names(kind)
     if names is None:
         return None
     twin = copy(value)
-    assign = msgspec.structs.force_setattr if isinstance(value, msgspec.Struct) else object.__setattr__
     for name in names:
         if hasattr(value, name):
-            assign(twin, name, change(getattr(value, name)))  # Frozen records allow no other way.
+            set_field(twin, name, change(getattr(value, name)))
     return twin
 
 
+def set_field(record: Any, name: str, value: Any) -> None:
+    """Sets a field without the record's checks, even if it is frozen."""
+    assign = msgspec.structs.force_setattr if isinstance(record, msgspec.Struct) else object.__setattr__
+    assign(record, name, value)
+
+
 @lru_cache(maxsize=1024)
-def _field_names(kind: Any) -> tuple[str, ...] | None:
+def field_names(kind: Any) -> tuple[str, ...] | None:
+    """Returns the names of a class's fields. None if it is no record."""
     if dataclasses.is_dataclass(kind):
         return tuple(field.name for field in dataclasses.fields(kind))
     attrs: Any = sys.modules.get("attr")  # `import attrs` loads it, too. Another package has the same name.

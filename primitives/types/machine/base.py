@@ -138,8 +138,9 @@ class StateTable:
       Each argument is optional. Use ``list(...)`` if the loop adds rows, or to go through the pairs twice.
     - ``pop(key)`` returns None for a missing key.
 
-    A row that a command only reads is not stored again. A later version may declare the table with another
-    type, and ``super().bids`` then reads the rows as the previous type.
+    A row that a command only reads is not stored again, unless a new field draws a random default. Until
+    then, each query sees another one. A later version may declare the table with another type, and
+    ``super().bids`` then reads the rows as the previous type.
 
     A table's name identifies its rows, so another class cannot give it a second name.
 
@@ -234,8 +235,9 @@ class StateMachine:
     rows of version 1. If a later version has its own ``from_1``, that replaces all conversions up to that
     version.
 
-    With ``version=``, a call's end undoes its changes to your project's constant lists and dicts, if its rows
-    contain them. All other state of a module is ordinary Python: each node has its own, until it restarts.
+    With ``version=``, a call's end undoes its changes to your project's constant lists, dicts, sets,
+    dataclasses and models, if its rows contain them. All other state of a module is ordinary Python: each
+    node has its own, until it restarts.
 
     A call fails, and changes nothing, after 1,000 changed rows, or if a command reads 4,000 rows in loops. It
     also fails after about 0.5 s of CPU time, or 2 s in all. The node serves nothing while a call runs, and

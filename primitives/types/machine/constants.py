@@ -2,10 +2,11 @@
 
 A row can share a list with a constant, as after ``cart["items"] = EMPTY``. If the change outlasted the call,
 the next cart would begin with this one's items. Python cannot report a change to a list, so each call
-compares all lists and dicts that its class can reach, however it has used them.
+compares all lists and dicts that its class can reach, however it has used them. A typed row can also share a
+set, or a record such as a dataclass, so these are compared too.
 
 Below feature level 16, a restarted replica must not differ from the others. So there a call undoes its
-changes to all these lists and dicts, and empties the caches of functions.
+changes to all lists and dicts, but to nothing else, and empties the caches of functions.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import cache, cached_property, partial, partialmethod
-from itertools import chain, islice
+from itertools import chain, islice, repeat
 from operator import is_
 from types import (
     CodeType,
@@ -33,11 +34,14 @@ from quorate.primitives.types.machine.project import is_builtin, project_spec
 from quorate.primitives.types.machine.versions import is_declared
 
 _Result = TypeVar("_Result")
+_Changed = dict[int, tuple[Any, list[Any]]]
+"""By id: a constant that has changed, and what it had. That is a dict's keys and then its values, or the
+pairs of name and value of a record's changed fields."""
 
 ELEMENTS_MANY: Final = 10_000
 """Comparing this many keys and values adds about half a millisecond to each call."""
 _CACHE_LENGTH: Final = 1000
-"""A longer list or dict that calls change outside their rows is a cache, and is no longer compared."""
+"""A longer list, dict or set that calls change outside their rows is a cache, and is no longer compared."""
 _SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
 _CACHED: Final = type(cache(len))
 _PARTS: Final[dict[type, tuple[str, ...]]] = {
@@ -68,7 +72,7 @@ def restoring(kind: type, call: Callable[[], _Result], rows: list[Any] | None) -
     if not is_declared(kind):
         return call()
     constants = vars(kind).get("_quorate_constants") or _Constants(kind)
-    if not constants.containers and not constants.caches:
+    if not (constants.containers or constants.caches or constants.sets or constants.records):
         return call()
     with Turns.lock:
         _restore()
@@ -112,43 +116,72 @@ class _Contents:
         self._views: Final = constants.views
         self._lengths: Final = list(map(len, self._containers))
         self._elements: Final = list(chain.from_iterable(self._views))
+        self._sets: Final = [] if rows is None else [(one, frozenset(one)) for one in constants.sets]
+        self._fields: Final = [] if rows is None else constants.read_fields()
 
     def restore(self) -> None:
-        constants = self._constants
+        """May be repeated, since the watchdog can interrupt it."""
         if self._rows is None:
-            for function in constants.caches:  # A cache does not show its results, which may be lists.
+            for function in self._constants.caches:  # A cache does not show its results, which may be lists.
                 function.cache_clear()
+        changed = self._changed_containers() | self._changed_records()
+        changed |= {id(one): (one, list(before)) for one, before in self._sets if one != before}
+        if changed and self._rows is not None and self._shared is None:
+            self._shared = _contained(self._rows, changed)
+        for one, before in changed.values():
+            if self._shared is None or id(one) in self._shared:
+                _refill(one, before)
+            elif isinstance(one, (list, dict, set)) and len(one) > _CACHE_LENGTH:
+                self._constants.release(one)
+
+    def _changed_containers(self) -> _Changed:
+        changed: _Changed = {}
         # Equality would miss True in the place of 1, and another order of keys.
         is_same = all(map(is_, chain.from_iterable(self._views), self._elements))
         if is_same and list(map(len, self._containers)) == self._lengths:
-            return
+            return changed
         elements = iter(self._elements)
-        changed: dict[int, tuple[Any, list[Any]]] = {}
         for one, length in zip(self._containers, self._lengths, strict=True):
             views = _views(one)
             before = list(islice(elements, length * len(views)))
             if len(one) != length or not all(map(is_, chain(*views), before)):
                 changed[id(one)] = one, before
-        # An interrupted restoration starts again, and must still find what the rows contained.
-        if self._rows is not None and self._shared is None:
-            self._shared = _contained(self._rows, changed)
-        for one, before in changed.values():
-            if self._shared is not None and id(one) not in self._shared:
-                if len(one) > _CACHE_LENGTH:
-                    constants.release(one)
-                continue
-            if isinstance(one, list):
-                one[:] = before
-            else:
-                one.clear()
-                for key, value in zip(before[: len(before) // 2], before[len(before) // 2 :], strict=True):
-                    one[key] = value
+        return changed
+
+    def _changed_records(self) -> _Changed:
+        changed: _Changed = {}
+        constants = self._constants
+        if self._fields and not all(map(is_, constants.read_fields(), self._fields)):
+            for record, name, before in zip(constants.records, constants.fields, self._fields, strict=True):
+                if getattr(record, name, None) is not before:
+                    changed.setdefault(id(record), (record, []))[1].append((name, before))
+        return changed
 
 
-def _contained(rows: list[Any], changed: dict[int, tuple[Any, list[Any]]]) -> dict[int, object]:
+def _refill(constant: Any, before: list[Any]) -> None:
+    if isinstance(constant, list):
+        constant[:] = before
+    elif isinstance(constant, dict):
+        constant.clear()
+        for key, value in zip(before[: len(before) // 2], before[len(before) // 2 :], strict=True):
+            constant[key] = value
+    elif isinstance(constant, set):
+        constant.clear()
+        constant.update(before)
+    else:
+        for name, value in before:
+            _typed().set_field(constant, name, value)
+
+
+def _typed() -> Any:
+    """Returns the module that knows records. It loads msgspec, which few clients need."""
+    from quorate.primitives.wire import typed_codec
+
+    return typed_codec
+
+
+def _contained(rows: list[Any], changed: _Changed) -> dict[int, object]:
     """Returns the objects in ``rows`` by their ids, with those that a ``changed`` constant among them had."""
-    from quorate.primitives.wire.typed_codec import fields_of  # It loads msgspec.
-
     seen: dict[int, object] = {}
     waiting = list(rows)
     while waiting:
@@ -161,7 +194,7 @@ def _contained(rows: list[Any], changed: dict[int, tuple[Any, list[Any]]]) -> di
         if isinstance(value, (list, tuple)):
             waiting += value
         else:
-            waiting += (value if isinstance(value, dict) else fields_of(value) or {}).values()
+            waiting += (value if isinstance(value, dict) else _typed().fields_of(value) or {}).values()
     return seen
 
 
@@ -170,13 +203,17 @@ def _views(container: Any) -> tuple[Any, ...]:
 
 
 class _Constants:
-    """The lists and dicts that a class reaches through the objects of its project. The class keeps this.
+    """The mutable constants that a class reaches through the objects of its project. The class keeps this.
 
     It stays out of libraries' functions and objects, whose state is their own.
     """
 
     def __init__(self, kind: Any) -> None:
         self.containers: list[Any] = []
+        self.sets: list[set[Any]] = []
+        self.records: Final[list[Any]] = []
+        self.fields: Final[list[str]] = []
+        """The name of each field of a constant record. ``records`` has that record at the same index."""
         self.caches: Final[list[Any]] = []
         self.sizes: Final[Counter[str]] = Counter()
         """The number of elements, by the name that leads to them."""
@@ -198,8 +235,13 @@ class _Constants:
         self.views = [view for one in self.containers for view in _views(one)]
         kind._quorate_constants = self
 
+    def read_fields(self) -> list[Any]:
+        """Returns the current values of :attr:`fields`."""
+        return list(map(getattr, self.records, self.fields, repeat(None)))
+
     def release(self, container: object) -> None:
-        """Stops comparing a list or dict."""
+        """Stops comparing a list, dict or set."""
+        self.sets = [one for one in self.sets if one is not container]
         self.containers = [one for one in self.containers if one is not container]
         self.views = [view for one in self.containers for view in _views(one)]
 
@@ -209,6 +251,8 @@ class _Constants:
         if issubclass(kind, (list, dict)):
             self.containers.append(value)
             self.sizes[name] += sum(map(len, _views(value)))
+        elif issubclass(kind, set):
+            self.sets.append(value)
         elif kind is _CACHED and self._is_own(value.__module__):
             self.caches.append(value)
         if issubclass(kind, (dict, MappingProxyType)):
@@ -226,6 +270,9 @@ class _Constants:
                 if self._is_own(one.__module__):
                     yield from _attributes(one)
         elif kind is SimpleNamespace or self._is_own(kind.__module__):
+            names = _typed().field_names(kind) or ()
+            self.records.extend([value] * len(names))
+            self.fields.extend(names)
             yield name, kind
             yield from ((name, part) for _, part in _attributes(value))
             for slot in chain.from_iterable(vars(one).values() for one in kind.__mro__):

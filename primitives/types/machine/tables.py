@@ -434,6 +434,7 @@ class LiveRows(DictRows):
             return
         for key, (value, before) in list(self._lent.items()):
             if (read := self._fingerprints.get(key)) and read == self._fingerprint(value):
+                self._keep_read(key, value, before)
                 continue
             try:
                 row = self._encode(value)
@@ -443,10 +444,13 @@ class LiveRows(DictRows):
                 self._context().allow(int(key in self._written), 0)
                 self._set(key, row)
 
+    def _keep_read(self, key: bytes, value: Value, row: bytes) -> None:
+        """Ends a command for a row that it has only read. A plain row is the same at each read."""
+
 
 class TypedRows(LiveRows):
     """A table with ``type=``. A row that a command only reads keeps its bytes, even if its class has changed
-    since it was stored."""
+    since it was stored, unless the next read would give another value."""
 
     def __init__(
         self,
@@ -471,6 +475,20 @@ class TypedRows(LiveRows):
                 ) from value.__cause__
             self._lend(key, value, row)
         return self._lent[key][0]
+
+    def _keep_read(self, key: bytes, value: Value, row: bytes) -> None:
+        """Stores a row whose new field has drawn its default, as with ``default_factory=uuid4``. The command
+        may have returned that value, or put it into an index."""
+        again = self._decode(row)
+        if again == value:
+            return
+        try:
+            seen, next_seen = self._encode(value), self._encode(again)
+        except (TypeError, TooLarge):  # No write could store this row either.
+            return
+        if seen != next_seen:
+            self._context().allow(1, 0)
+            self._set(key, seen)
 
     def _fingerprint(self, value: Value) -> bytes:
         """Pickles are only compared, never loaded. Encoding takes ten times as long."""

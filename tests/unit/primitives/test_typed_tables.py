@@ -107,16 +107,82 @@ def test_a_table_without_a_type_names_that_remedy(shop):
 
 
 def test_a_row_that_was_only_read_is_not_stored_with_a_new_field(shop):
+    @dataclass
+    class RankedOrder(Order):
+        rank: int = 1
+
+    class Ranked(Shop, version=2):
+        orders = quorate.StateTable(type=RankedOrder)
+
+        def from_1(self):
+            pass
+
+        @quorate.query
+        def stored(self):
+            return Raw.orders.__get__(self, Raw)[1]
+
+    class Raw(quorate.StateMachine, version=1):
+        orders = quorate.StateTable()
+
+    shop.kind = Ranked
+    assert shop.call("read", 1)["rank"] == 1
+    assert "rank" not in shop.ask("stored")
+
+
+def test_a_random_default_that_a_command_has_seen_stays(shop):
     class Tagged(Shop, version=2):
         orders = quorate.StateTable(type=TaggedOrder)
 
         def from_1(self):
             pass
 
+        @quorate.command
+        def tags(self):
+            return [order.tag for order in self.orders.values()]
+
+        @quorate.command
+        def fill(self, first):
+            for number in range(first, first + 600):
+                super().orders[number] = Order(Decimal(1))
+
     shop.kind = Tagged
-    assert shop.call("read", 1)["tag"] != shop.call("read", 1)["tag"]
-    shop.call("pay_all")
-    assert shop.call("read", 1)["tag"] == shop.call("read", 1)["tag"]
+    shop.call("fill", 1000)
+    shop.call("fill", 2000)
+    assert shop.call("tags") == shop.call("tags"), "these writes do not count against the limit of rows"
+
+
+@dataclass(slots=True)
+class Plan:
+    credits: int
+    roles: set[str]
+
+
+PLANS = {"free": Plan(3, {"read"})}
+SEEN = Plan(0, set())
+
+
+class Users(quorate.StateMachine, version=1):
+    users = quorate.StateTable(type=Plan)
+
+    @quorate.command
+    def use(self, who, fails):
+        SEEN.credits += 1
+        SEEN.roles.add(who)
+        user = self.users.setdefault(who, PLANS["free"])
+        user.credits -= 1
+        user.roles.add(who)
+        if fails:
+            raise quorate.CommandRefused("no")
+        return user
+
+
+def test_a_constant_record_or_set_is_restored_only_if_a_row_shares_it():
+    users, before = quorate.testing.machine(Users), SEEN.credits
+    assert users.call("use", "ann", False) == {"credits": 2, "roles": ["ann", "read"]}
+    with pytest.raises(quorate.CommandRefused):
+        users.call("use", "bob", True)
+    assert users.call("use", "cat", False) == {"credits": 2, "roles": ["cat", "read"]}
+    assert Plan(before + 3, {"ann", "bob", "cat"}) == SEEN
 
 
 def test_a_conversion_reads_the_previous_type_and_never_stores_it_over_its_own_writes(shop):
@@ -165,7 +231,7 @@ def test_pydantic_models_write_back():
         id: UUID = pydantic.Field(default_factory=uuid4)
         roles: set[str] = set()
 
-    class Users(quorate.StateMachine, version=1):
+    class Staff(quorate.StateMachine, version=1):
         users = quorate.StateTable(type=User)
 
         @quorate.command
@@ -174,7 +240,7 @@ def test_pydantic_models_write_back():
             user.roles.add(role)
             return user
 
-    users, ann = quorate.testing.machine(Users), User()
+    users, ann = quorate.testing.machine(Staff), User()
     users.call("grant", ann, "b")
     assert users.call("grant", ann, "a") == {"id": str(ann.id), "roles": ["a", "b"]}
 
