@@ -1,4 +1,4 @@
-"""A call of a user's state machine that does not end fails alone, on real nodes."""
+"""On real nodes, an endless call of a user's state machine fails alone, and a burst lets others through."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+import trio
 
+import quorate
 from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.primitives.errors import QuorateError
 from tests.helpers.nodeprocess import a_cluster
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.waiting import GUARD_S, wait_for_count, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 MODULE = """import itertools, re, time, quorate
@@ -53,10 +55,28 @@ class Sluggish(quorate.StateMachine):
     def hang_later(self, how, runs):
         self.after(0, self.hang, how, runs)
 
+    @quorate.command
+    def plod_later(self, times):
+        for key in range(times):
+            self.after(0, self.plod, key)
+
+    @quorate.command
+    def plod(self, key):
+        time.sleep(0.03)
+        self.note(key)
+        return len(self.rows)
+
+    @quorate.query
+    def ponder(self, runs):
+        time.sleep(0.03)
+        with open(runs, "a") as file:
+            file.write(".")
+
     @quorate.query
     def noted(self):
         return list(self.rows)
 """
+BURST = 200
 FLAGS = ["--machine", "sluggish"]
 
 
@@ -106,6 +126,37 @@ def test_a_node_off_the_main_thread_interrupts_a_loop(
     monkeypatch.syspath_prepend(tmp_path)
     with blocking.embedded(tmp_path / "data", groups=1, machines=["sluggish"], session_timeout=60) as client:
         check_that_it_fails_alone(client, how, tmp_path, 1)
+
+
+def test_a_burst_of_timers_lets_commands_through(tmp_path: Path) -> None:
+    with a_cluster(tmp_path, groups=1) as cluster:
+        cluster.start(*NAMES, more=FLAGS, folder=tmp_path)
+        cluster.wait_until_ready(*NAMES)
+        with blocking.connect(cluster.url(), session_timeout=GUARD_S) as client:
+            machine = client.machine("slow", kind="Sluggish")
+            machine.call("plod_later", BURST)
+            wait_until(lambda: machine.ask("noted"))
+            assert machine.call("plod", -1) < BURST
+            wait_until(lambda: len(machine.ask("noted")) == BURST + 1)
+
+
+@pytest.mark.parametrize("read", [quorate.LINEARIZABLE, quorate.SEQUENTIAL], ids=["leader", "any"])
+async def test_a_burst_of_queries_lets_other_reads_through(tmp_path: Path, read) -> None:
+    runs = tmp_path / "runs"
+    with a_cluster(tmp_path, groups=1) as cluster:
+        cluster.start(*NAMES, more=FLAGS, folder=tmp_path)
+        cluster.wait_until_ready(*NAMES)
+        async with quorate.connect(cluster.url(), session_timeout=GUARD_S) as client:
+            machine = client.machine("slow", kind="Sluggish", read=read)
+            counter = client.counter("orders", read=read)
+            await machine.call("note", 1)
+            await counter.increment()
+            async with trio.open_nursery() as nursery:
+                for _ in range(BURST):
+                    nursery.start_soon(machine.ask, "ponder", str(runs))
+                await wait_for_count(runs.exists, 1)
+                assert await counter.get() == 1
+                assert len(runs.read_text()) < BURST
 
 
 def test_the_log_says_how_to_stop_a_call_that_cannot_be_interrupted(tmp_path: Path) -> None:

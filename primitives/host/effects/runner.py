@@ -45,6 +45,11 @@ def is_call(record: Record) -> bool:
         return record.type == Type.MACHINE and len(record.args) > 0
     if type(record) is CommandBatch:
         return record.type == Type.MACHINE and len(record.args[0]) > 0
+    return is_due_call(record)
+
+
+def is_due_call(record: Record) -> bool:
+    """Whether a queued record stands for a timer or a hook that has not run."""
     return type(record) is Internal and record.type == Type.MACHINE and record.op == MachineOp.RUN
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.host.effects.records import MARK
-from quorate.primitives.host.effects.runner import is_call
+from quorate.primitives.host.effects.runner import is_call, is_due_call
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.levels import LEVEL_OF_EFFECTS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
@@ -98,6 +98,12 @@ class MachineCalls:
             prepared.append(
                 (data if records[-1] is queued else encode_request(records[-1]), records[-1], origin)
             )
-        proposals.waiting = len(queue) - len(replacements)
-        proposals.replace(prepared + queue[len(replacements) :])
+        rest = queue[len(replacements) :]
+        if rest and any(is_due_call(record) for _, record, _ in queue[: len(replacements)]):
+            # Due calls have had their turn. Otherwise all clients of the group would wait for a whole burst.
+            rest = [one for one in rest if not is_due_call(one[1])] + [
+                one for one in rest if is_due_call(one[1])
+            ]
+        proposals.waiting = len(rest)
+        proposals.replace(prepared + rest)
         return int(1e6 * applier.runner.elapsed_s())

@@ -7,8 +7,10 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.effects.runner import ROUND_S
+from quorate.primitives.replicated.interruption import WATCHDOG
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
-from quorate.primitives.wire.records import Query, encode_answer, encode_query
+from quorate.primitives.wire.records import Query, Type, encode_answer, encode_query
 from quorate.raftgroup.ordering import Ordering
 from quorate.shards.replica.group.applying import Applying
 from quorate.shards.replica.group.conflicts import Request
@@ -45,6 +47,7 @@ class Reads:
         "_leadership",
         "_leases",
         "_listings",
+        "_machines_s",
         "_node",
         "_replica",
         "answered_as_any",
@@ -81,6 +84,8 @@ class Reads:
         self._listings: list[PendingRead] = []
         """The queries that list the names of all primitives in the group. They wait while slots are frozen
         for a move, because the slots' new owner may already have deleted names."""
+        self._machines_s = 0.0
+        """How long the queries of users' state machines have run in this pass over a queue."""
         self.openings: Final = Openings()
         """The partitions that are being opened, with the requests that wait for them."""
         self.held: Final = HeldRequests()
@@ -132,8 +137,8 @@ class Reads:
 
     def serve(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
         """Answers the waiting reads, of any consistency level, that this replica's state is now fresh enough
-        for. The answers' size is limited, and the remaining reads follow in later rounds. ``log_time_ms`` is
-        the current log time."""
+        for. The answers' size and the time in users' code are limited, and the remaining reads follow in
+        later rounds. ``log_time_ms`` is the current log time."""
         if self.linearizable.is_serving:
             self._serve_linearizable(log_time_ms, outbox)
         if self.follower.has_waiting and not self.is_halted:
@@ -141,11 +146,12 @@ class Reads:
 
     def _serve_linearizable(self, log_time_ms: int, outbox: Outbox) -> None:
         reads, applier = self.linearizable.due(self._applying.applied), self._applier
-        left = ANSWER_BYTES_A_ROUND
+        left, self._machines_s = ANSWER_BYTES_A_ROUND, 0.0
+        later: list[PendingRead] = []
         for count, asked in enumerate(reads):
             if left <= 0:
-                self.linearizable.put_back(reads[count:])
-                return
+                later += reads[count:]
+                break
             if isinstance(asked, LeaseCheck):
                 self._serve_confirm(asked, outbox)
                 continue
@@ -154,7 +160,9 @@ class Reads:
                 continue
             origin, query, arrived_us = asked
             slot = query.slot
-            if query.read and query.bound > applier.revision and slot not in applier.slots.moved:
+            if self._is_out_of_time(query):
+                later.append(asked)
+            elif query.read and query.bound > applier.revision and slot not in applier.slots.moved:
                 # A position may name a revision that the slot's previous owner reached after the move.
                 outbox.answer(origin, AHEAD)
             elif slot == GROUP_SLOT and applier.slots.frozen:
@@ -165,7 +173,7 @@ class Reads:
                 left -= READ_COST_BYTES
                 outbox.congestion.defer(origin, self._group, encode_query(query))
             else:
-                answer = applier.query(query, log_time_ms)
+                answer = self._ask(applier, query, log_time_ms)
                 left -= READ_COST_BYTES + len(answer)
                 if answer[0] == Code.WRONG_SLOT and slot in self.held.slots:
                     # The slot froze during the ReadIndex round. No map names its new owner yet.
@@ -174,6 +182,23 @@ class Reads:
                     outbox.answer(origin, answer)
                     outbox.counts.answered(self._group, origin, query, answer, arrived_us)
                     self.answered_as_leader += 1
+        if later:
+            self.linearizable.put_back(later)
+
+    def _is_out_of_time(self, query: Query) -> bool:
+        """Whether a query of a user's state machine waits for the next round. A node that ran a whole burst
+        would fall silent, and clients would take the burst to the next leader. Keepalives and other reads
+        pass."""
+        return self._machines_s > ROUND_S and query.type == Type.MACHINE
+
+    def _ask(self, applier: Applier, query: Query, log_time_ms: int) -> bytes:
+        watchdog = WATCHDOG.get() if query.type == Type.MACHINE else None
+        if watchdog is None:
+            return applier.query(query, log_time_ms)
+        began_s = watchdog.now_s()
+        answer = applier.query(query, log_time_ms)
+        self._machines_s += watchdog.now_s() - began_s
+        return answer
 
     def _waits_for_reservation(self, origin: Origin, query: Query, outbox: Outbox) -> bool:
         """Reserved data may be out of date, since their transaction may be committed."""
@@ -185,9 +210,9 @@ class Reads:
 
     def _serve_follower_reads(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
         reads, applier, leads = self.follower, self._applier, self._leadership.leads
-        left = ANSWER_BYTES_A_ROUND
+        left, self._machines_s = ANSWER_BYTES_A_ROUND, 0.0
         for waiting, decision in reads.due(now_ms, self._applying.applied, applier.revision, leads=leads):
-            if left <= 0:
+            if left <= 0 or self._is_out_of_time(waiting.query):
                 reads.put_back(waiting)
                 continue
             origin, query = waiting.origin, waiting.query
@@ -204,7 +229,7 @@ class Reads:
                 left -= READ_COST_BYTES
                 outbox.congestion.defer(origin, self._group, encode_query(query))
             else:
-                answer = applier.query(query, log_time_ms)
+                answer = self._ask(applier, query, log_time_ms)
                 left -= READ_COST_BYTES + len(answer)
                 outbox.answer(origin, answer)
                 outbox.counts.answered(self._group, origin, query, answer, arrived_us)
