@@ -54,6 +54,7 @@ LAUNCHERS: Final = (
 )
 """Internal names that tests may use, since they only run the command line or start servers."""
 _INTERNAL: Final = re.compile(r"\bquorate\.(?:ops|bench|shards|router|raftgroup|primitives)\.[\w.]+")
+_LEFT_OUT_MODULE: Final = re.compile(rf"tests\.(?:{'|'.join(LEFT_OUT)})(?:\.\w+)*")
 
 
 def archive_of(release: str) -> Path:
@@ -73,7 +74,7 @@ def _names(source: str) -> Iterator[str]:
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
         elif isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield from _INTERNAL.findall(node.value)
-            if node.value in (f"tests.{folder}" for folder in LEFT_OUT):  # For `python -m`.
+            if _LEFT_OUT_MODULE.fullmatch(node.value):  # For `python -m`.
                 yield node.value
 
 
