@@ -16,13 +16,13 @@ from quorate.ops.transfer.checking import CheckedFile
 from quorate.ops.transfer.exporting import write_export
 from quorate.ops.transfer.importing import Import
 from quorate.ops.transfer.sources import LiveSource
+from quorate.primitives.levels import LEVEL
 from quorate.router.slots import slot_of_name
 from quorate.shards.runtime.peers import bootstrap
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.drawn_machines.applied import loaded
 from tests.helpers.drawn_machines.calls import Comparison
 from tests.helpers.drawn_machines.classes import Module
-from tests.helpers.machine_modules import level as level
 from tests.helpers.quiet_streams import TIMEOUT_S, Story
 
 DELAY_S = 60
@@ -128,6 +128,7 @@ async def story(module, level, world):
 
 
 @pytest.mark.long("seeds")
+@pytest.mark.parametrize("level", [pytest.param(15, marks=pytest.mark.interpreted), LEVEL])
 @pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 4 * TIMES))
 def test_a_machine_behaves_like_plain_python_whatever_the_cluster_does(
