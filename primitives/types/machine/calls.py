@@ -144,7 +144,7 @@ def _name(error: BaseException) -> str:
 
 def _complaint(machine: StateMachine, error: Exception) -> str:
     """The text of an error that Quorate raised."""
-    if not _is_portable(machine):
+    if not _is_portable(machine) or _runs_once(machine):
         return str(error)
     # It may have the repr() of a key, which escapes the characters that this Python does not know yet.
     return _QUOTING.sub(r"\1", str(error)).encode("ascii", "backslashreplace").decode()

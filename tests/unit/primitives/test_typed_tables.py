@@ -96,7 +96,9 @@ def test_arguments_arrive_in_their_plain_form(shop):
 
 
 def test_a_row_that_no_longer_fits_its_type_fails_the_call(shop):
-    with pytest.raises(quorate.QuorateError, match=r"in self\.orders\[1\], the value cannot be stored"):
+    with pytest.raises(
+        quorate.QuorateError, match=r"in self\.orders\[1\], the value cannot be stored: .*\$\."
+    ):
         shop.call("spoil", 1)
     assert shop.call("read", 1)["price"] == "1.50"
 
