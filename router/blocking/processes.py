@@ -19,6 +19,7 @@ import anyio
 
 from quorate.primitives.runtime.exiting import after_exit_handlers
 from quorate.primitives.wire.codec import encode_given
+from quorate.router.blocking.waits import get_own_thread
 from quorate.router.client.driver import leave_to_parent
 from quorate.router.clocks import steady_seconds
 
@@ -87,7 +88,7 @@ def _stop_after_threads() -> None:
 
 def _program_threads() -> list[threading.Thread]:
     """The other threads that keep the process alive."""
-    own = (threading.current_thread(), threading.main_thread())
+    own = (get_own_thread(), threading.main_thread())
     return [one for one in threading.enumerate() if not (one.daemon or one in own or one.name == _CLOSER)]
 
 

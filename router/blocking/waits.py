@@ -22,6 +22,13 @@ CHECK_SECONDS: Final = 0.25
 _STUCK_SECONDS: Final = 0.5
 
 
+def get_own_thread() -> threading.Thread:
+    """Returns the caller's thread. On the main thread, ``threading.current_thread`` would swallow a
+    ``KeyError`` that a signal's handler raises in it, and take that thread for a foreign one ever after."""
+    main = threading.main_thread()
+    return main if main.ident == threading.get_ident() else threading.current_thread()
+
+
 class _Thread(threading.local):
     check: Callable[[], object] | None = None
     """While it is set, the thread's waits call it every ``CHECK_SECONDS``. It ends them by raising."""
