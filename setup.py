@@ -37,6 +37,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/loading.py": "a node runs it once",
     "quorate/primitives/types/machine/project.py": "a node runs it once",
     "quorate/primitives/types/machine/tables.py": "users pass it values of any type",
+    "quorate/primitives/types/machine/unknown_fields.py": "it inspects users' classes",
     "quorate/primitives/types/machine/unversioned": "it wraps users' methods",
     "quorate/primitives/types/machine/values.py": "it inspects users' classes",
     "quorate/primitives/types/machine/versions.py": "it inspects users' classes",

@@ -31,6 +31,7 @@ from quorate.primitives.types.machine.tables import (
     read_number,
     write_number,
 )
+from quorate.primitives.types.machine.unknown_fields import UnknownFields
 from quorate.primitives.types.machine.unversioned.conversions import KIND, adopt
 from quorate.primitives.types.machine.values import encode_output, sent_value, stored_key, stored_value
 from quorate.primitives.types.machine.versions import declare, is_declared
@@ -185,7 +186,7 @@ class StateTable:
     def _open(self, machine: StateMachine) -> DictRows:
         view, context, reads, used = machine._view, machine._context, machine._reads, machine._quorate_rows
         if self._codec is not None:
-            return TypedRows(self.name, view, context, reads, used, self._codec)
+            return TypedRows(self.name, view, context, reads, used, self._codec, machine._quorate_unknown)
         if is_declared(type(machine)):
             return LiveRows(self.name, view, context, reads, used)
         return DictRows(self.name, view, context, reads)
@@ -276,6 +277,7 @@ class StateMachine:
         "_quorate_rows",
         "_quorate_tables",
         "_quorate_unix_ms",
+        "_quorate_unknown",
         "_reads",
         "_view",
     )
@@ -303,6 +305,7 @@ class StateMachine:
         self._quorate_is_retry = False
         self._quorate_tables: Final[dict[tuple[str, Codec | None], DictRows]] = {}
         self._quorate_rows: Final[list[Value]] = []
+        self._quorate_unknown: Final = UnknownFields()
         """The values that have been rows during the call; see ``constants.py``."""
 
     # --- For the methods of machines ----------------------------------------------------------------

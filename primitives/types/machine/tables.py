@@ -19,6 +19,7 @@ from quorate.primitives.errors import CommandRefused, TooLarge
 from quorate.primitives.levels import LEVEL_OF_PLAIN_PYTHON
 from quorate.primitives.replicated.interruption import shielded
 from quorate.primitives.replicated.machine import Context, Table, TableView, View
+from quorate.primitives.types.machine.unknown_fields import UnknownFields
 from quorate.primitives.types.machine.values import stored_key, stored_value
 from quorate.primitives.wire.codec import (
     Key,
@@ -348,7 +349,6 @@ class LiveRows(DictRows):
     all that it has assigned, and the lists and dicts that it has read."""
 
     __slots__ = ("_fingerprints", "_used", "_written")
-    _encode: Callable[[Value], bytes] = staticmethod(stored_value)
 
     def __init__(
         self, name: str, view: View, context: Callable[[], Context], reads: bool, used: list[Value]
@@ -372,6 +372,9 @@ class LiveRows(DictRows):
         self._used.append(value)
         if not self._reads:
             self._fingerprints[key] = self._fingerprint(value)
+
+    def _encode(self, key: bytes, value: Value) -> bytes:
+        return stored_value(value)
 
     def _fingerprint(self, value: Value) -> bytes:
         """Returns bytes that change with the value; empty if it has types such as ``datetime``. That takes a
@@ -412,7 +415,8 @@ class LiveRows(DictRows):
                 yield read_key(row[0])
 
     def __setitem__(self, key: Key, value: Value) -> None:
-        encoded, row = stored_key(key), self._encode(value)
+        encoded = stored_key(key)
+        row = self._encode(encoded, value)
         self._used.append(value)
         if encoded in self._written and encoded in self._lent:
             row = self._lent[encoded][1]
@@ -437,7 +441,7 @@ class LiveRows(DictRows):
                 self._keep_read(key, value, before)
                 continue
             try:
-                row = self._encode(value)
+                row = self._encode(key, value)
             except (TypeError, TooLarge) as error:
                 raise type(error)(f"in self.{self._name}[{read_key(key)!a}], {error}") from None
             if row != before:
@@ -460,42 +464,53 @@ class TypedRows(LiveRows):
         reads: bool,
         used: list[Value],
         codec: Codec,
+        unknown: UnknownFields,
     ) -> None:
         super().__init__(name, view, context, reads, used)
-        self._decode: Final = codec.read
-        self._encode = codec.encode
+        self._codec: Final = codec
+        self._unknown: Final = unknown
+        self._originals: Final[dict[bytes, Value]] = {}
+        """The object that each row was read as, until the row is removed or written as another type."""
+
+    def _encode(self, key: bytes, value: Value) -> bytes:
+        if key not in self._lent:
+            self._originals.pop(key, None)
+        return self._unknown.encode(self._codec, value, self._originals.get(key))
 
     def _value(self, key: bytes, row: bytes, decode: Callable[[bytes], Value]) -> Value:
         if key not in self._lent:
-            value = self._decode(row)
+            value = self._codec.read(row)
             if isinstance(value, Unreadable):
                 raise ValueError(
                     f"self.{self._name}[{read_key(key)!a}] cannot be read, because {value.reason}: give a "
                     "new field a default, or convert the rows in a new version"
                 ) from value.__cause__
             self._lend(key, value, row)
+            if not self._reads:
+                self._originals[key] = value
+                self._unknown.note(value, row)
         return self._lent[key][0]
 
     def _keep_read(self, key: bytes, value: Value, row: bytes) -> None:
         """Stores a row whose new field has drawn its default, as with ``default_factory=uuid4``. The command
         may have returned that value, or put it into an index."""
-        again = self._decode(row)
+        again = self._codec.read(row)
         if again == value:
             return
         try:
-            seen, next_seen = self._encode(value), self._encode(again)
+            seen, next_seen = self._codec.encode(value), self._codec.encode(again)
         except (TypeError, TooLarge):  # No write could store this row either.
             return
         if seen != next_seen:
             self._context().allow(1, 0)
-            self._set(key, seen)
+            self._set(key, self._encode(key, value))
 
     def _fingerprint(self, value: Value) -> bytes:
         """Pickles are only compared, never loaded. Encoding takes ten times as long."""
         with suppress(pickle.PicklingError, AttributeError, TypeError):  # For example, a local class.
             return pickle.dumps(value)
         with suppress(TypeError, TooLarge):
-            return self._encode(value)
+            return self._codec.encode(value)
         return b""
 
 

@@ -1,0 +1,122 @@
+"""Keeps the stored fields that a row's class does not know, as after a rollback.
+
+Such fields belong to the object that was read without them. They follow it through a call: to another place
+in its list, to another row, or to another table. A row that a command reads and then replaces keeps its own,
+as in SQL's ``UPDATE``, since that is the only way to change a frozen class.
+
+A class may use a field without declaring it, as when a validator converts an old form. So a field stays only
+if the row still reads as what the command has written.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, Final
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.wire.codec import decode_value, encode_value
+from quorate.primitives.wire.plain_codec import Codec
+from quorate.primitives.wire.typed_codec import field_names
+from quorate.primitives.wire.unreadable import Unreadable
+
+_NESTED: Final = (dict, list)
+
+
+class UnknownFields:
+    """The unknown fields of all objects that one call has read."""
+
+    def __init__(self) -> None:
+        self._found: Final[dict[int, tuple[object, dict[Any, Any]]]] = {}
+        """By an object's id: the object, so that the id stays its own, and its fields."""
+
+    def note(self, value: object, row: bytes) -> None:
+        """Remembers what ``row`` has beyond the ``value`` that was read from it."""
+        for part, _, unknown in _walk(value, decode_value(row)):
+            if unknown:
+                self._found[id(part)] = part, unknown
+
+    def encode(self, codec: Codec, value: object, replaced: object) -> bytes:
+        """Returns the row for ``value``, which takes the place of the object ``replaced``."""
+        row = codec.encode(value)
+        if not self._found:
+            return row
+        plain = decode_value(row)
+        places: dict[tuple[type, Any], list[tuple[Any, Any]]] = {}
+        for part, stored, _ in _walk(value, plain):
+            is_heir = part is value and type(value) is type(replaced) and id(part) not in self._found
+            _, unknown = self._found.get(id(replaced if is_heir else part), (None, {}))
+            for name, field in unknown.items():
+                if type(stored) is list or name not in stored:
+                    places.setdefault((type(part), name), []).append((stored, field))
+        whole = row
+        for (_, name), fields in places.items():
+            for stored, field in fields:
+                if type(stored) is list:
+                    stored.append(field)
+                else:
+                    stored[name] = field
+            if _reads_as(codec, longer := encode_value(plain), row):
+                whole = longer
+            else:
+                for stored, _ in fields:
+                    stored.pop(-1 if type(stored) is list else name)
+        return whole
+
+
+def _reads_as(codec: Codec, longer: bytes, row: bytes) -> bool:
+    value = codec.read(longer)
+    with suppress(TypeError, TooLarge):
+        return not isinstance(value, Unreadable) and codec.encode(value) == row
+    return False
+
+
+def _walk(value: Any, stored: Any) -> Iterator[tuple[Any, Any, dict[Any, Any]]]:
+    """Yields each record and dict in a value, with its stored form, and the fields that it lacks."""
+    if type(stored) not in _NESTED:
+        return
+    kind: Any = type(value)
+    if getattr(kind, "__pydantic_root_model__", False):
+        yield from _walk(value.root, stored)
+    elif isinstance(value, list | tuple):
+        if type(stored) is list:
+            for part, form in zip(value, stored, strict=False):
+                yield from _walk(part, form)
+    elif (parts := _name_parts(value, stored)) is not None:
+        forms = stored if type(stored) is dict else dict(enumerate(stored))
+        yield value, stored, {name: form for name, form in forms.items() if name not in parts}
+        for name, form in forms.items():
+            if type(form) in _NESTED and name in parts:
+                yield from _walk(parts[name], form)
+
+
+def _name_parts(value: Any, stored: dict[Any, Any] | list[Any]) -> Mapping[Any, Any] | None:
+    """Returns the parts of a record or dict by their keys in ``stored``. None for other values."""
+    if isinstance(value, Mapping):
+        if type(stored) is not dict:
+            return None
+        has_converted_keys = len(value) == len(stored) and value.keys() != stored.keys()
+        return dict(zip(stored, value.values(), strict=True)) if has_converted_keys else value
+    kind: Any = type(value)
+    names = _map_stored_names(kind)
+    if names is None:
+        return None
+    parts = {key: getattr(value, name, None) for key, name in names.items()}
+    if type(stored) is list:  # Only a struct with array_like has that form.
+        return dict(enumerate(parts.values())) if hasattr(kind, "__struct_config__") else None
+    return parts | (getattr(value, "__pydantic_extra__", None) or {})
+
+
+@lru_cache(maxsize=1024)
+def _map_stored_names(kind: Any) -> dict[str, str] | None:
+    """Returns a record's fields by the names under which they may be stored. A struct's tag has no field."""
+    names = field_names(kind)
+    if names is None:
+        return None
+    if (config := getattr(kind, "__struct_config__", None)) is not None:
+        tag = {} if config.tag_field is None else {config.tag_field: ""}
+        return tag | dict(zip(kind.__struct_encode_fields__, names, strict=True))
+    declared = getattr(kind, "model_fields", {})
+    aliases = {field.serialization_alias or name: name for name, field in declared.items()}
+    return aliases | {name: name for name in names}
