@@ -29,7 +29,7 @@ _BEFORE_RETURN: Final = """if h.isLost() { // A release just before the time lim
 h.noteReturn()"""
 _ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail", "complete_many"})
 """Methods that end the grants which they are given."""
-_OF_LEASE: Final = ("held", "until")
+_OF_LEASE: Final = ("held", "until", "ticket")
 
 
 def files(schema: Schema) -> dict[Path, str]:

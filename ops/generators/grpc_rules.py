@@ -41,6 +41,8 @@ DROPPED: Final = frozenset(
 NOTES: Final = ("error",)
 """Optional texts that only inform people, and so must never make a call fail. Clients repair and shorten
 them, and an older service may ignore them."""
+OF_MOVES: Final = ("secret", "generation", "claims", "has_more_claims")
+"""Fields of a session's first ping that need no ``api_version``: `is_movable` says whether they counted."""
 RESERVED: Final = frozenset(
     {
         "target",
@@ -360,8 +362,30 @@ MESSAGES: Final = (
             Field("id", "int", doc="In a batch: that of the call."),
             Field("response", "bytes", doc="The method's response, unless there is an error."),
             Field("error", "Error", "optional"),
+            Field(
+                "repeat",
+                "bool",
+                doc=(
+                    "The node is leaving, and the call has had no effect. Send it again in the next session. "
+                    "Only sessions with a `secret` get this."
+                ),
+            ),
         ],
         "The outcome of a Call.",
+    ),
+    Message(
+        "Claim",
+        "session",
+        [
+            Field("held", "int", doc="The field `held` of the grant. It stays the same."),
+            Field("ticket", "bytes", doc="The field `ticket` of the grant."),
+            Field(
+                "is_receiving",
+                "bool",
+                doc="A `Receive` of this membership got no result: deliver its open messages again.",
+            ),
+        ],
+        "A grant that the program takes along to another node.",
     ),
     Message(
         "SessionServiceOpenRequest",
@@ -381,6 +405,28 @@ MESSAGES: Final = (
             Field("timeout", "seconds", "optional", doc="In the first ping: 0.5 to 3600. The default is 10."),
             Field("namespace", "str", "optional", doc="In the first ping: the default of all targets."),
             Field("name", "str", "optional", doc="In the first ping: the name that operators see."),
+            Field(
+                "secret",
+                "bytes",
+                doc="In the first ping: 16 to 64 random bytes, with which the session can change nodes.",
+            ),
+            Field(
+                "generation",
+                "int",
+                doc=(
+                    "In the first ping: 0 for a new secret. A higher number than in all earlier attempts "
+                    "takes the session over, and fences its previous node."
+                ),
+            ),
+            Field(
+                "claims",
+                "Claim",
+                "list",
+                doc="In a takeover: all grants that the program still needs. The node releases the others.",
+            ),
+            Field(
+                "has_more_claims", "bool", doc="The next message continues `claims`, and has nothing else."
+            ),
         ],
         "A ping. Send one every second, and at least ten in each timeout.",
     ),
@@ -405,8 +451,23 @@ MESSAGES: Final = (
                     "ignores them and still runs the call, so check this first. It is 0 up to release 0.9.0."
                 ),
             ),
+            Field(
+                "is_movable",
+                "bool",
+                doc="Any node can take the session over. That needs a `secret`, and feature level 16.",
+            ),
+            Field(
+                "is_leaving",
+                "bool",
+                doc=(
+                    "The node is about to stop. End your side of each batch, read its remaining results, and "
+                    "open the session at another node."
+                ),
+            ),
+            Field("trouble", "str", doc="Why another node may serve the session better; usually empty."),
         ],
-        "A promise. One answers each ping, and one comes unasked when a grant is lost.",
+        "A promise. One answers each ping, and one comes unasked when a grant is lost or taken over. It "
+        "leaves out a claimed grant until the grant's group has confirmed the takeover.",
     ),
     Message(
         "SessionServiceBatchRequest",

@@ -297,6 +297,7 @@ class Reader:
         fields = [
             Field("held", "int", doc=f"Names it in pings, and in calls of {name}Service."),
             Field("until", "int", doc=rules.UNTIL),
+            Field("ticket", "bytes", doc="Lets another node take it over; empty without a `secret`."),
             *self._attributes(kind),
         ]
         self._add(Message(name, "held", fields, comment(class_of(kind).doc)))

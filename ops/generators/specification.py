@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from quorate.ops.generators.grpc_rules import NOTES
+from quorate.ops.generators.grpc_rules import NOTES, OF_MOVES
 from quorate.ops.generators.model import Unsupported
 from quorate.router.languages.schema import (
     FILE,
@@ -78,6 +78,8 @@ def mark_new_fields(schema: Schema, committed: Schema) -> None:
         for field in schema.messages[name].fields:
             if field.name in versions:
                 field.since = versions[field.name]
+            elif name == "SessionServiceOpenRequest" and field.name in OF_MOVES:
+                continue
             elif name not in checked or field.label != "optional":
                 raise Unsupported(
                     f"an older service would silently ignore {name}.{field.name}. Add a method instead, or "

@@ -12,6 +12,7 @@ type Lease struct {
 	handle
 	session *session
 	held    int64
+	ticket  []byte
 
 	// The session's mutex guards the rest.
 	until     int64

@@ -64,6 +64,11 @@ const callRequest = 3
 const resultID = 1
 const resultResponse = 2
 const resultError = 3
+const resultRepeat = 4
+
+const claimHeld = 1
+const claimTicket = 2
+const claimIsReceiving = 3
 
 const openRequestClock = 1
 const openRequestHeld = 2
@@ -71,6 +76,10 @@ const openRequestClose = 3
 const openRequestTimeout = 4
 const openRequestNamespace = 5
 const openRequestName = 6
+const openRequestSecret = 7
+const openRequestGeneration = 8
+const openRequestClaims = 9
+const openRequestHasMoreClaims = 10
 
 const openResponseSession = 1
 const openResponseClock = 2
@@ -80,6 +89,9 @@ const openResponseHeldUntil = 5
 const openResponseState = 6
 const openResponseOutage = 7
 const openResponseApiVersion = 8
+const openResponseIsMovable = 9
+const openResponseIsLeaving = 10
+const openResponseTrouble = 11
 
 const batchRequestSession = 1
 const batchRequestCalls = 2
@@ -121,6 +133,8 @@ func getHeldLocks(m field, to **HeldLocks) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 5:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		case 4:
@@ -323,6 +337,8 @@ func getKeyGrant(m field, to **KeyGrant) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 4:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		}
@@ -406,6 +422,8 @@ func getGrant(m field, to **Grant) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 4:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		}
@@ -581,6 +599,8 @@ func getTerm(m field, to **Term) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 5:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		case 4:
@@ -786,6 +806,8 @@ func getTask[V any](m field, to **Task[V]) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 8:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		case 4:
@@ -999,6 +1021,8 @@ func getPermit(m field, to **Permit) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 5:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		case 4:
@@ -1076,6 +1100,8 @@ func getReadGrant(m field, to **ReadGrant) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 4:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		}
@@ -1102,6 +1128,8 @@ func getWriteGrant(m field, to **WriteGrant) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 4:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		}
@@ -1271,6 +1299,8 @@ func getMembership[K comparable, V any](m field, to **Membership[K, V]) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 5:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		case 4:
@@ -1571,6 +1601,8 @@ func getRound(m field, to **Round) {
 			getInt(f, &it.held)
 		case 2:
 			getInt(f, &it.until)
+		case 4:
+			getBytes(f, &it.ticket)
 		case 3:
 			getInt(f, &it.Token)
 		}

@@ -24,6 +24,13 @@ public final class Task<V> extends Held {
     }
 
     /**
+     * Lets another node take it over; empty without a <code>secret</code>.
+     */
+    public byte[] ticket() {
+        return fields.decode(in -> in.one(8, Codec.BYTES));
+    }
+
+    /**
      * The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
      * which must reject lower tokens: a client may be paused and act after its lease was lost.
      */
