@@ -109,7 +109,7 @@ class Proxy:
         self.gate: Final = _SecretGate(secret)
 
     def connect(
-        self, login: Login, timeout_s: float, namespace: str | None, name: str | None
+        self, login: Login, timeout_s: float, namespace: str | None, name: str | None, session_id: bytes
     ) -> AbstractAsyncContextManager[Client]:
         """A client with the proxy's own certificate and token."""
         return attach(
@@ -119,7 +119,12 @@ class Proxy:
             **self._identity,
             namespace=self._url.namespace if namespace is None else namespace,
             tell=lambda outage: log.warning(str(outage)),
+            session_id=session_id,
         )
+
+    def can_move_sessions(self) -> bool:
+        """Never: a proxy outlasts the failures of nodes, and its programs have no other."""
+        return False
 
     def trouble(self) -> str:
         """There is none: programs have nowhere else to go, and their sessions outlast an outage."""

@@ -24,7 +24,9 @@ from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.unsent import UnsentMarks
 from quorate.primitives.levels import LEVEL_OF_EFFECTS, LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX
 from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.takeovers import family_of
 
 STEP_ROWS: Final = 10
 """Each slot or hold that a cleanup step visits counts as at least this many rows against the step's
@@ -95,6 +97,13 @@ class Ending:
             self.schedule(number)
         else:
             self._sessions.remove(session)
+
+    def keep_fence(self, session_id: bytes) -> None:
+        """Refuses the earlier generations of a session, until their nodes have surely given it up."""
+        revision = self._execution.context.revision
+        self._sessions.set_fence(session_id, revision)
+        payload = _TIMER.pack(HostTimer.FORGET_COUNT, revision) + family_of(session_id)
+        self._arm(SESSION_TIMEOUT_MS_MAX + ENDED_COUNT_KEPT_MS, payload)
 
     def schedule(self, number: int) -> None:
         """Arms the timer that cleans up after the ended session ``number``, in steps of bounded size

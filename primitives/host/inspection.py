@@ -38,7 +38,7 @@ class Inspection:
     def sessions_of(self, session_id: bytes) -> list[int]:
         """Returns the session numbers under which this group knows the live session ``session_id``. There can
         be several, because a slot that moves here brings its own entry for each session that used it."""
-        return [session.number for session in self._sessions.of(session_id)]
+        return [session.number for session in self._sessions.of_family(session_id)]
 
     def sessions_behind(self, number: int) -> Iterator[int]:
         """Iterates over the numbers of live sessions above ``number``, ascending."""
@@ -165,7 +165,7 @@ class Inspection:
     def held_by(self, session_id: bytes, rows_max: int) -> list[Target]:
         """Returns up to ``rows_max`` partitions in which the session ``session_id`` waits or holds something,
         such as a lock."""
-        sessions = self._sessions.of(session_id)
+        sessions = self._sessions.of_family(session_id)
         places = ((session.number, slot) for session in sessions for slot in session.dedups)
         return self.waited_for(places, rows_max)
 

@@ -34,6 +34,8 @@ The trap: numbers are unique only within one group. Another client may be sessio
 client. Never look a session up by a number alone; use :meth:`SessionTable.of_client` for a number from a
 client, and :meth:`SessionTable.in_slot` for one from a row.
 
+A gRPC program's session can also get a new id, and keep its numbers (``takeovers.py``).
+
 All sessions are in memory, and a flush writes their rows. So an answer that is acknowledged before the next
 flush is never written.
 """
@@ -48,10 +50,11 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.deduplication import DeduplicationTable, decode_dedup
 from quorate.primitives.host.layout import HostTable, after, host_prefix
 from quorate.primitives.host.tables import Rows, Sink, Tables
-from quorate.primitives.levels import LEVEL_OF_HOLDS
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_TAKEOVERS
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
-from quorate.primitives.wire.records import U16, U64, Command, CommandBatch, Register
+from quorate.primitives.wire.records import FOLLOWS_MOVES, LETS_GO, U16, U64, Command, CommandBatch, Register
+from quorate.primitives.wire.takeovers import family_of, generation_of
 
 ENDED_COUNT_KEPT_MS: Final = 600_000
 """How long a group remembers the registration counter of an ended session, in log time, so that a repeated or
@@ -73,7 +76,8 @@ NUMBERED: Final = struct.Struct(">HQQ")
 """A slot, the number by which that slot's rows refer to a session, and the number by which the client refers
 to its deduplication table there (the incarnation)."""
 _ENDED_COUNT: Final = struct.Struct(">IQ")
-"""The registration counter and the session number of an ended session."""
+"""The registration counter and the session number of an ended session. Under the key of a family, the same
+table has its *fence*: the generation, and the revision of the takeover."""
 
 
 class SessionInfo(NamedTuple):
@@ -104,9 +108,10 @@ class Session:
 
     def __init__(self, number: int, session_id: bytes, count: int, timeout_ms: int) -> None:
         self.number: Final = number
-        self.id: Final = session_id
-        self.count: Final = count
-        self.info: Final = SessionInfo(number, session_id, timeout_ms)
+        self.id = session_id
+        """Only a takeover changes it."""
+        self.count = count
+        self.info = SessionInfo(number, session_id, timeout_ms)
         self.alive = True
         self.closing = False
         """Whether an administrator has closed the session. It then lives on until its lease expires."""
@@ -197,6 +202,7 @@ class SessionTable:
         "_dirty",
         "_dirty_dedups",
         "_ended_counts",
+        "_families",
         "_gone",
         "_inherited",
         "_rows",
@@ -221,6 +227,8 @@ class SessionTable:
         """The live sessions that clients registered directly with this group, by session id."""
         self._inherited: dict[bytes, list[Session]] = {}
         """The live inherited sessions, by session id."""
+        self._families: Final[dict[bytes, dict[int, Session]]] = {}
+        """The live sessions that can be taken over, by family and number."""
         self._dirty: dict[int, Session] = {}
         self._dirty_dedups: list[DeduplicationTable] = []
         self._gone: list[int] = []
@@ -244,12 +252,38 @@ class SessionTable:
                     session.dedups[slot] = decode_dedup(rows, number, slot)
             if session.alive:
                 self.alive[number] = session
-                if session.is_inherited:
-                    self._inherited.setdefault(session_id, []).append(session)
-                else:
-                    self._by_id[session_id] = session
+                self._index(session)
             else:
                 self.ending[number] = session
+
+    def _index(self, session: Session) -> None:
+        """Lets a live session be found by its id."""
+        if session.is_inherited:
+            self._inherited.setdefault(session.id, []).append(session)
+        else:
+            self._by_id[session.id] = session
+        if family := family_of(session.id):
+            self._families.setdefault(family, {})[session.number] = session
+
+    def _unindex(self, session: Session) -> bool:
+        """Undoes :meth:`_index`, also in moved slots. Returns whether it was the client's current
+        registration."""
+        if session.is_inherited:
+            self._inherited[session.id].remove(session)
+            if not self._inherited[session.id]:
+                del self._inherited[session.id]
+        if family := family_of(session.id):
+            del self._families[family][session.number]
+            if not self._families[family]:
+                del self._families[family]
+        for slot in session.incarnations:
+            moved = self.moved.get(slot)
+            if moved is not None:
+                moved.remove(slot, session)
+        if self._by_id.get(session.id) is not session:
+            return False
+        del self._by_id[session.id]
+        return True
 
     def _load_travelled(self, session: Session, row: bytes) -> None:
         is_inherited, session.left_at, count = _TRAVELS.unpack_from(row, SESSION_HEAD.size)
@@ -303,7 +337,7 @@ class SessionTable:
         slots until the client claims them or the lease expires."""
         session.is_inherited = True
         if session.alive:
-            self._inherited.setdefault(session.id, []).append(session)
+            self._index(session)
         (self.alive if session.alive else self.ending)[session.number] = session
         self._dirty[session.number] = session
 
@@ -376,6 +410,9 @@ class SessionTable:
         """
         if not SESSION_TIMEOUT_MS_MIN <= record.timeout_ms <= SESSION_TIMEOUT_MS_MAX:
             return Registration(Code.BAD_REQUEST, 0, None)
+        is_movable = level >= LEVEL_OF_TAKEOVERS and family_of(record.session_id)
+        if is_movable and generation_of(record.session_id) < self.find_generation(record.session_id):
+            return Registration(Code.DENIED, 0, None)
         present = self._by_id.get(record.session_id)
         if present is not None:
             if record.count == present.count:  # A retry: the first answer was lost.
@@ -393,8 +430,8 @@ class SessionTable:
             if len(self.alive) + len(self.ending) >= self._sessions_max:
                 return Registration(Code.OVERLOADED, 0, None)
         session = Session(revision, record.session_id, record.count, record.timeout_ms)
-        self.alive[revision] = self._by_id[record.session_id] = session
-        self._dirty[revision] = session
+        self.alive[revision] = self._dirty[revision] = session
+        self._index(session)
         if present is not None and present.closing and level >= LEVEL_OF_HOLDS:
             self.inherit(present)
             present = None
@@ -409,14 +446,50 @@ class SessionTable:
             return sorted(sessions + self._inherited[session_id], key=lambda session: session.number)
         return sessions
 
+    def of_family(self, session_id: bytes) -> list[Session]:
+        """Like :meth:`of`, but also finds the sessions of other generations."""
+        family = family_of(session_id)
+        if not family:
+            return self.of(session_id)
+        members = self._families.get(family, {})
+        return [members[number] for number in sorted(members)]
+
+    def find_fence(self, session_id: bytes) -> int:
+        """Returns the generation that last took this session over, as long as the group remembers it; else
+        0."""
+        row = self._ended_counts.get(family_of(session_id))
+        return 0 if row is None else int(_ENDED_COUNT.unpack(row)[0])
+
+    def find_generation(self, session_id: bytes) -> int:
+        """Returns the highest generation of this session that the group knows."""
+        return max(
+            [self.find_fence(session_id), *[generation_of(one.id) for one in self.of_family(session_id)]]
+        )
+
+    def set_fence(self, session_id: bytes, revision: int) -> None:
+        """Refuses all earlier generations of this session, until :meth:`forget_count` gets its family and
+        ``revision``."""
+        self._ended_counts.put(family_of(session_id), _ENDED_COUNT.pack(generation_of(session_id), revision))
+
+    def rename(self, session: Session, session_id: bytes) -> None:
+        """Gives a live session another id, whose client counts its registrations from 1."""
+        self._unindex(session)
+        session.id, session.count = session_id, session.count & (FOLLOWS_MOVES | LETS_GO)
+        session.info = SessionInfo(session.number, session_id, session.info.timeout_ms)
+        # Two generations have registrations, or equal incarnations, only if a client breaks the protocol.
+        session.is_inherited = session.is_inherited or session_id in self._by_id
+        for slot, incarnation in list(session.incarnations.items()):
+            moved = self.moved.get(slot)
+            if moved is not None:
+                if (incarnation, session_id) in moved.clients:
+                    session.incarnations[slot] = 0
+                moved.add(slot, session.dedups[slot].session, session)
+        self._index(session)
+        self._dirty[session.number] = session
+
     def own(self, session_id: bytes) -> Session | None:
         """Returns the live session that a client registered here, or None."""
         return self._by_id.get(session_id)
-
-    def find(self, session_id: bytes, number: int) -> Session | None:
-        """Returns the live session with that id and number, or None."""
-        session = self.alive.get(number)
-        return session if session is not None and session.id == session_id else None
 
     def close(self, session: Session) -> None:
         """Closes a session: its lease is not renewed any more."""
@@ -434,19 +507,10 @@ class SessionTable:
         number = session.number
         session.alive = False
         del self.alive[number]
-        if session.is_inherited:
-            self._inherited[session.id].remove(session)
-            if not self._inherited[session.id]:
-                del self._inherited[session.id]
         self.ending[number] = session
         self._dirty[number] = session
-        for slot in session.incarnations:
-            moved = self.moved.get(slot)
-            if moved is not None:
-                moved.remove(slot, session)
-        if self._by_id.get(session.id) is not session:  # It is not the client's current registration.
+        if not self._unindex(session):
             return False
-        del self._by_id[session.id]
         self._ended_counts.put(session.id, _ENDED_COUNT.pack(session.count, number))
         return True
 

@@ -64,6 +64,11 @@ class UnsentMarks:
         start = U64.pack(dedup.session)
         return next(self._table(dedup.slot).scan(start, after(start)), None) is not None
 
+    def list_marked(self, dedup: DeduplicationTable) -> list[int]:
+        """Returns the sequence numbers in that table for which :meth:`has` holds."""
+        start = U64.pack(dedup.session)
+        return [_KEY.unpack(key)[1] for key, _ in self._table(dedup.slot).scan(start, after(start))]
+
     def apply(self, record: Unsent) -> bytes:
         """Applies a record in which the leader lists calls whose replies it has not sent, for example because
         the client has disconnected. Stores that fact for each call, so that whatever the call obtains, such

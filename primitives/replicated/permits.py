@@ -202,6 +202,11 @@ class Permits:
             if view.alive(entry.session):
                 yield entry.session, True, U64.unpack(entry.load)[0], entry.sequence
 
+    def list_tokens(self, view: View, session: int) -> list[int]:
+        """Returns the tokens of a session's grants."""
+        rows = view.view(self._grants_table).scan(U64.pack(session), U64.pack(session + 1))
+        return [GRANT.unpack(key)[1] for key, _ in rows]
+
     def state(self, view: View) -> PermitsState:
         """Returns the current counters."""
         row = view.view(0).get(b"")

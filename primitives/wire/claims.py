@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 
 class Claim(NamedTuple):
@@ -19,3 +19,12 @@ class Claim(NamedTuple):
     number: int = 0
     """The holder's fencing token, or the sequence number of the waiting command. It distinguishes this claim
     from a later one of the same session."""
+
+
+class Release(NamedTuple):
+    """The command that would release a grant, which also identifies that grant."""
+
+    op: int
+    args: list[Any]
+    end_ms: int = 0
+    """The log time at which the grant ends by itself; 0 if it does not."""

@@ -6,6 +6,7 @@ operation, and each names the node's side of it:
 - ``registrations.py``: why a command takes effect once, however often the client sends it
 - ``leases.py``: why a holder learns of a lost lock before another client can get it
 - ``joins.py``: why both still hold when a slot moves; ``former_moves.py``: the same below feature level 8
+- ``takeover.py``: why both still hold when another node continues a gRPC program's session
 - ``watches.py``: why a watch neither misses nor repeats an event
 
 The other modules:

@@ -51,6 +51,7 @@ class CallKind:
     STATUS: Final = 6
     """A status or admin request, which any node answers."""
     JOIN: Final = 7
+    TAKE_OVER: Final = 8
 
 
 class Trace(Protocol):
@@ -605,6 +606,13 @@ class SessionContext:
             self._first_epochs[slot] = self.epoch(slot)
         self._incarnation = max(self._incarnation, number)
         return number
+
+    def note_row(self, slot: int, incarnation: int, is_inherited: bool) -> None:
+        """Records a deduplication table that the session's previous client has begun; see ``takeover.py``."""
+        self._incarnation = max(self._incarnation, incarnation)
+        self._first_epochs.setdefault(slot, self.epoch(slot))
+        if is_inherited:
+            self._first_epochs[slot], self.has_moved = -1, True
 
     def next_incarnation(self) -> int:
         """Returns the id (incarnation) for a new deduplication table of this client in a moved slot. The id

@@ -97,6 +97,7 @@ class ClusterUpdates:
         self._connections.routes.forget_cluster()
         for group in self._dispatcher.groups.values():
             group.forget_sessions(now_ms)
+        self._dispatcher.route(now_ms, self._dispatcher.end_takeover())
         restart_attempts(self._dispatcher)
         error = Compacted("the cluster was restored from a backup, or recovered: read everything anew")
         self._watches.fail_all(now_ms, error)
@@ -146,6 +147,7 @@ class ClusterUpdates:
             self._watches.moved(shard_map, moved)
         if context.shard_map is shard_map:
             self._up_to_date()
+        dispatcher.continue_takeover(now_ms)
         dispatcher.route(now_ms, dispatcher.resolver.map_arrived())
         dispatcher.dirty.update(dispatcher.groups)
 

@@ -8,7 +8,7 @@ has to do. The core never blocks, reads no clock, and keeps no more than its set
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -42,6 +42,7 @@ from quorate.router.session.registrations import RegistrationState
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.settings import Random, SessionSettings, doubled_ms
 from quorate.router.session.streams import SessionWatch
+from quorate.router.session.takeover import GrantKey, Takeover
 from quorate.router.session.waits import OVER_MS, GroupWaits, without_leader
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
@@ -319,6 +320,18 @@ class SessionCore:
         leader has answered once."""
         self._dispatcher.follows_another = True
 
+    def take_over(self, now_ms: int, claimed: Collection[GrantKey]) -> Takeover:
+        """Declares that this client continues the session of an earlier generation, and keeps these grants of
+        it. Call it before the client's first call."""
+        takeover = self._dispatcher.takeover = Takeover(self._context, claimed)
+        self._dispatcher.continue_takeover(now_ms)
+        return takeover
+
+    def learn_nodes(self, other: SessionCore) -> None:
+        """Lets this client also dial the nodes that another one knows."""
+        if other.shard_map is not None:
+            self._routes.add_addresses([node.client_address for node in other.shard_map.nodes.values()])
+
     def lose_leases(self, now_ms: int) -> None:
         """Loses all leases, as if they had run out. Calls continue under new registrations."""
         for group in self.groups.values():
@@ -591,6 +604,11 @@ class SessionCore:
             or (code == Code.UPGRADE_NEEDED and call.sends < _UPGRADE_SENDS_MAX)
         ):
             self._misrouted(now_ms, link, group, call, answer)
+        elif call.kind == CallKind.TAKE_OVER:
+            takeover = self._dispatcher.takeover
+            if takeover is not None and not takeover.on_answer(now_ms, group, call, answer):
+                self._connections.ask_map(now_ms, link)
+            self._dispatcher.continue_takeover(now_ms)
         else:
             if code <= Code.CONDITION and (answer.revision or call.type != Type.CATALOG):
                 group.seen_leader = True  # Only a lookup is answered without a leader, with revision 0.

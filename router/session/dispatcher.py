@@ -8,7 +8,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code, InvariantViolation, Overloaded, TooLarge
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.codec import pack
-from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
+from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, BODY_BYTES_MAX
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Read
@@ -17,6 +17,7 @@ from quorate.router.session.calls import Call, CallKind, SessionContext
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.names import NameResolver
 from quorate.router.session.reads import ReplicaReads
+from quorate.router.session.takeover import Takeover
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import slot_of_partition
 
@@ -39,6 +40,7 @@ class Dispatcher:
         "has_new_commands",
         "resolved",
         "resolver",
+        "takeover",
     )
 
     def __init__(self, context: SessionContext, reads: ReplicaReads) -> None:
@@ -57,6 +59,8 @@ class Dispatcher:
         self.follows_another = False
         """Whether this session replaces an earlier session of the program; see
         ``SessionCore.follow_another``."""
+        self.takeover: Takeover | None = None
+        """Exists if the client continues the session of another."""
         self._calls = 0
         self._bytes = 0
         self._started = 0
@@ -154,6 +158,8 @@ class Dispatcher:
                 raise InvariantViolation("a call was routed without a shard map")
             group_id = GroupId(call.group) if call.slot == GROUP_SLOT else shard_map.group(call.slot)
             group = self.group(group_id)
+            if self.takeover is not None and self.takeover.holds_back(group, call):
+                continue
             if call.read:
                 if group.seen_leader or not self.follows_another:
                     self._reads.add(now_ms, group, call)
@@ -163,6 +169,23 @@ class Dispatcher:
                 continue
             group.add(now_ms, call)
             self.dirty[group_id] = group
+
+    def continue_takeover(self, now_ms: int) -> None:
+        """Call it after each shard map, and each answer to a TAKE_OVER."""
+        takeover, shard_map = self.takeover, self.context.shard_map
+        if takeover is not None and shard_map is not None:
+            for group_id in shard_map.groups:
+                if group_id != SYSTEM_GROUP:
+                    self.group(group_id)
+            takeover.ask(list(self.groups.values()), shard_map)
+            self.route(now_ms, takeover.waiting.drain())
+
+    def end_takeover(self) -> list[Call]:
+        """Ends the takeover, because no earlier session is left. Returns the calls that have waited."""
+        takeover, self.takeover = self.takeover, None
+        for group in self.groups.values():
+            group.set_takeover_request(None)
+        return [] if takeover is None else takeover.waiting.drain()
 
     def look_up_instead(self, now_ms: int, group: GroupSession, refused: Call | None) -> None:
         """Replaces CREATEs by lookups, because ``group`` has no leader; see ``names.py``. ``refused`` is a
@@ -205,6 +228,9 @@ class Dispatcher:
         any replica that serves a moved slot has all the data that the client saw there before.
         """
         self.context.has_moved = self.context.has_moved or bool(moved)
+        if self.takeover is not None:
+            fenced = {int(group.group) for group in self.groups.values() if group.is_fenced}
+            self.takeover.note_moves(moved, fenced, previous)
         for slot in moved:
             before = self.groups.get(previous.group(slot))
             if before is not None:

@@ -49,6 +49,7 @@ class GroupSession(Pace):
         "_refused_queries",
         "_refused_until_ms",
         "group",
+        "is_fenced",
         "joins",
         "link",
         "moved_in",
@@ -57,6 +58,7 @@ class GroupSession(Pace):
         "seen",
         "seen_leader",
         "seen_of_all",
+        "takeover_request",
         "used_ms",
     )
 
@@ -87,6 +89,9 @@ class GroupSession(Pace):
         self._beyond: Final[dict[int, int]] = {}
         """By slot: the highest revision in that slot's answers and events, if it exceeds ``seen_of_all``."""
         self.used_ms = 0
+        self.is_fenced = False
+        """In a takeover: whether the client has adopted the session's rows here. See ``takeover.py``."""
+        self.takeover_request: Call | None = None
         self._refused: dict[int, None] = {}
         """Slots that the group does not serve, although it should by this client's map."""
         self._refused_queries: Final = CallQueue()
@@ -157,6 +162,12 @@ class GroupSession(Pace):
         if self._refused and call.slot in self._refused:
             commands.hold_back(call.slot)
 
+    def set_takeover_request(self, call: Call | None) -> None:
+        """Replaces the TAKE_OVER that is to be sent or answered."""
+        if self.takeover_request is not None:
+            self.takeover_request.forget_request()
+        self.takeover_request = call
+
     def pipeline(self, slot: int) -> Pipeline:
         return self.commands_of(slot).pipeline(slot)
 
@@ -198,7 +209,7 @@ class GroupSession(Pace):
         """Whether the client may have requests to send to this group. It is also true if the client is
         registered but has no connection chosen for the group, since keepalives need a connection."""
         state = self.own.state
-        if self.own.active or len(self.queries) or self.joins.active:
+        if self.own.active or len(self.queries) or self.joins.active or self.takeover_request is not None:
             return True
         if self.moved_in and (self.link is None or any(moved.has_work for moved in self.moved_in.values())):
             return True
@@ -215,7 +226,7 @@ class GroupSession(Pace):
     @property
     def has_callers(self) -> bool:
         """Whether a call waits for this group, rather than only the requests that keep or end a session."""
-        if len(self.queries) or self.queries.is_waiting:
+        if len(self.queries) or self.queries.is_waiting or self.takeover_request is not None:
             return True
         for slot in self.slots():
             for call in self.pipeline(slot).calls():
@@ -245,7 +256,13 @@ class GroupSession(Pace):
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
         """Adds all requests for this group that are ready to ``outgoing``, a connection's send buffer.
         Returns False if it stopped because the connection has reached its limit of unanswered bytes."""
-        joins = self.joins
+        joins, request = self.joins, self.takeover_request
+        if request is not None:
+            if request.link is None:
+                self.sent(now_ms, request)
+                outgoing.add(self.group, request, request.body)
+            if not self.is_fenced:  # A REGISTER would not find the session.
+                return True
         if self.moved_in:
             self._former_moves.join_moved(now_ms)
         if self.own.renew(now_ms, joins.needs_registration):
@@ -272,6 +289,7 @@ class GroupSession(Pace):
     def rewind(self) -> None:
         """Queues all unanswered requests to this group to be sent again, as after a lost connection or a
         change of leader."""
+        self.set_takeover_request(self.takeover_request)
         self.queries.ask_again()
         self.joins.rewind()
         for registration in self.registrations():
@@ -325,6 +343,8 @@ class GroupSession(Pace):
 
     @property
     def _is_owed_answer(self) -> bool:
+        if self.takeover_request is not None and self.takeover_request.link is not None:
+            return True
         if self.queries.is_waiting or self.joins.is_owed_answer:
             return True
         return any(registration.is_owed_answer for registration in self.registrations())
@@ -506,7 +526,7 @@ class GroupSession(Pace):
     def close(self) -> bool:
         """Begins to end the session in this group, because the client closes. Returns True once the group has
         answered, or if there was nothing to end; call it again until then."""
-        is_done = self.joins.leave()
+        is_done = self.joins.leave() and self.takeover_request is None
         for registration in self.registrations():
             registration.leave()
             is_done = is_done and registration.state is not RegistrationState.LEAVING

@@ -121,6 +121,11 @@ class Pipeline:
             for call in held.values():
                 call.forget_request()
 
+    def continue_after(self, incarnation: int, last: int) -> None:
+        """Continues a deduplication table in which another client has used the sequences up to ``last``."""
+        self.incarnation, self._next = incarnation, last + 1
+        self._floor = self._acknowledged = last
+
     def forget_sequences(self) -> None:
         """Makes the slot's next command get the sequence number 1 again. Call it only if no command took
         effect, and none can any more."""

@@ -91,6 +91,7 @@ class Event(Enum):
 
     ASKED = "the client asks for a number"
     ACCEPTED = "the group gives one in time"
+    ADOPTED = "the client takes it over from another"
     REFUSED = "the group gives none, or too late"
     LOST = "the lease is lost"
     DRAINED = "no caller waits for a command that was sent"
@@ -100,7 +101,7 @@ class Event(Enum):
 
 
 TRANSITIONS: Final[dict[RegistrationState, dict[Event, RegistrationState]]] = {
-    _NONE: {Event.ASKED: _REGISTERING, Event.FORGOTTEN: _NONE},
+    _NONE: {Event.ASKED: _REGISTERING, Event.ADOPTED: _READY, Event.FORGOTTEN: _NONE},
     _REGISTERING: {Event.ACCEPTED: _READY, Event.REFUSED: _NONE, Event.FORGOTTEN: _NONE},
     _READY: {Event.LOST: _LAPSED, Event.LEAVES: _LEAVING, Event.FORGOTTEN: _NONE},
     _LAPSED: {Event.DRAINED: _NONE, Event.LEAVES: _LEAVING, Event.FORGOTTEN: _NONE},
@@ -294,6 +295,12 @@ class Registration(SlotCommands):
         call = Call(CallKind.REGISTER, Type.SESSION, 0, b"", encode_register(register))
         call.group, call.slot = self.group, GROUP_SLOT
         self._register_request = call
+
+    def adopt(self, lease: LeaseClock) -> None:
+        """Continues the registration of the session's previous client; see ``takeover.py``."""
+        self._happened(Event.ADOPTED)
+        self.lease, self.number = lease, lease.number
+        self._plan_keepalive(lease.confirmed_ms)
 
     def leave(self) -> None:
         if self.state not in (_READY, _LAPSED) or self.lease is None:

@@ -309,6 +309,11 @@ class Routes:
         for address in self._seeds:
             self._endpoint(address)
 
+    def add_addresses(self, addresses: Sequence[str]) -> None:
+        """Adds addresses to dial, until a shard map says that they are no node's."""
+        for address in addresses:
+            self._endpoint(address)
+
     def _endpoint(self, address: str) -> _Endpoint:
         endpoint = self._endpoints.get(address)
         if endpoint is None:

@@ -11,7 +11,7 @@ from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
-from quorate.primitives.wire.records import REGISTER_RECORD, SESSION_ID_AT, SESSION_ID_END, Kind
+from quorate.primitives.wire.records import SESSION_ID_AT, SESSION_ID_END, Kind
 from quorate.router.wire.connection import encode_refused
 from quorate.router.wire.frames import (
     HEADER,
@@ -52,7 +52,9 @@ from quorate.shards.replica.messages.wire import (
 from quorate.shards.replica.system.timing import USUAL, timing_of
 from quorate.shards.replica.telemetry.traces import decode_contexts
 
-_FROM_CLIENTS: Final = frozenset((Kind.COMMAND, Kind.BATCH, Kind.REGISTER, Kind.END_SESSION, Kind.QUERY))
+_FROM_CLIENTS: Final = frozenset(
+    (Kind.COMMAND, Kind.BATCH, Kind.REGISTER, Kind.TAKE_OVER, Kind.END_SESSION, Kind.QUERY)
+)
 _OF_WATCHES: Final = frozenset((FrameKind.WATCH, FrameKind.CREDIT, FrameKind.UNWATCH))
 
 
@@ -172,7 +174,7 @@ class Dispatch:
             if not record or record[0] not in _FROM_CLIENTS:
                 raise ProtocolError("clients must not send records of this kind")
             origin: Origin = tuple.__new__(Origin, (node, connection, request))
-            if record[0] == Kind.REGISTER and len(record) == REGISTER_RECORD.size:
+            if (record[0] == Kind.REGISTER or record[0] == Kind.TAKE_OVER) and len(record) >= SESSION_ID_END:
                 self._sessions[connection] = record[SESSION_ID_AT:SESSION_ID_END]
                 if not self._access.renews(guard, origin, group, record):
                     continue

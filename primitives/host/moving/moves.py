@@ -74,7 +74,7 @@ from quorate.primitives.host.sessions import (
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.host.two_phase.participant import Participant
-from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_RESERVATIONS
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_RESERVATIONS, LEVEL_OF_TAKEOVERS
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.position import REVISION_GAP
 from quorate.primitives.wire.records import (
@@ -91,6 +91,7 @@ from quorate.primitives.wire.records import (
     encode_progress,
     encode_slots,
 )
+from quorate.primitives.wire.takeovers import family_of
 
 _INCOMING: Final = struct.Struct(">BQQ16s")
 """The stored form of :class:`_Incoming`: the move's state, its attempt, the number of chunks received and
@@ -134,6 +135,7 @@ class Moves:
         "_tables",
         "_two_phase",
         "ending",
+        "movable",
     )
 
     def __init__(
@@ -167,6 +169,8 @@ class Moves:
         """What :meth:`read_ahead` has read for the next record."""
         self.ending: Final[list[int]] = []
         """Ended sessions whose cleanup must begin or continue. The applier arms their timers."""
+        self.movable: Final[list[bytes]] = []
+        """The ids of the arrived sessions that can be taken over. The applier fences earlier generations."""
 
     @property
     def staged_bytes(self) -> int:
@@ -394,6 +398,8 @@ class Moves:
             own.barred = tuple(dict.fromkeys(slots)) if self._context.level >= LEVEL_OF_HOLDS else slots
             self._sessions.touch_session(own)
         self._sessions.inherit(session)
+        if family_of(session_id) and self._context.level >= LEVEL_OF_TAKEOVERS:
+            self.movable.append(session_id)
         if session.alive:
             self._arrived.append(session.info)
         else:

@@ -23,6 +23,7 @@ from quorate.primitives.replicated.checked import CheckedMachine
 from quorate.primitives.replicated.gate import GATE_TABLES, PASSED, Gate
 from quorate.primitives.replicated.line import WAITERS_MAX
 from quorate.primitives.replicated.machine import OK, Context, Result, View
+from quorate.primitives.wire.claims import Release
 from quorate.primitives.wire.operations import TOKEN, Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
 
@@ -271,6 +272,13 @@ class BarrierMachine(CheckedMachine):
             _begin(ctx)
         else:
             _GATES[payload[0]].timer(ctx, payload)
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """The session's parties in the round that runs. Those that wait for a round are only calls."""
+        state = _state(view)
+        rows = view.view(_PARTIES).scan(U64.pack(session), U64.pack(session + 1))
+        parties = [party for party, row in rows if state.running and U64.unpack(row)[0] == state.round]
+        return [Release(Op.QUIT, [U64.unpack_from(party, U64.size)[0]]) for party in parties]
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Removes a slice of the session's parties or waiters. Breaks the barrier if one of them waited for

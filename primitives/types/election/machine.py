@@ -20,7 +20,7 @@ from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
-from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.claims import Claim, Release
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, PAGE_BYTES_MAX, PAGE_ROWS_MAX
 from quorate.primitives.wire.operations import CHECK, Body, Bytes, Number, Operation, Operations, Space
 from quorate.primitives.wire.pages import encode_page
@@ -423,6 +423,11 @@ class ElectionMachine(Machine):
         state = _state(ctx)
         if not _leads(ctx, state):
             _elect(ctx, state)
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """The term, if the session leads."""
+        state = _state(view)
+        return [Release(Op.RESIGN, [state.term])] if state.session == session else []
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Ends the session's term, then removes a slice of its candidates."""

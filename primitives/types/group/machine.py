@@ -16,10 +16,11 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES, LEVEL_OF_TAKEOVERS
 from quorate.primitives.replicated.arguments import (
     BAD_ARGS,
     BAD_KEY,
@@ -34,6 +35,7 @@ from quorate.primitives.replicated.arguments import (
 )
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.claims import Release
 from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, TTL_MS_MAX
 from quorate.primitives.wire.operations import (
     KEY,
@@ -65,6 +67,7 @@ class Op:
     SEND_ANY: Final = 6
     RECEIVE: Final = 7
     ACKNOWLEDGE: Final = 8
+    PUT_BACK: Final = 9
 
 
 class QueryOp:
@@ -348,6 +351,15 @@ def _put_back(ctx: Context, message: LineEntry, id: bytes) -> None:
         _finish(ctx, message, CONDITION)
 
 
+def _put_back_all(ctx: Context, id: bytes, token: int) -> None:
+    """Returns a slice of the messages that a membership has received."""
+    taken = _TAKEN + U64.pack(token)
+    for message in list(islice(_MESSAGES.behind(ctx, taken), SLICE_MESSAGES)):
+        if message.place.startswith(taken):
+            _put_back(ctx, message, id)
+    _serve(ctx)
+
+
 def _offer(ctx: Context, place: bytes, id: bytes) -> None:
     """Gives the message at ``place`` to the member ``id``, if it waits for one."""
     member = _find(ctx, id)
@@ -433,7 +445,7 @@ def acknowledged(answer: bytes) -> tuple[bytes, bytes]:
 # --- The state machine ----------------------------------------------------------------------------------
 
 _TO_ID: Final = (Op.JOIN, Op.FORGET, Op.SEND)
-_BY_TOKEN: Final = (Op.LEAVE, Op.UPDATE, Op.RECEIVE, Op.ACKNOWLEDGE)
+_BY_TOKEN: Final = (Op.LEAVE, Op.UPDATE, Op.RECEIVE, Op.ACKNOWLEDGE, Op.PUT_BACK)
 _WITH_BODY: Final = (Op.JOIN, Op.UPDATE, Op.SEND, Op.SEND_ANY, Op.ACKNOWLEDGE)
 _ARGUMENTS: Final[dict[int, int]] = {
     Op.JOIN: 2,
@@ -444,6 +456,7 @@ _ARGUMENTS: Final[dict[int, int]] = {
     Op.SEND_ANY: 0,
     Op.RECEIVE: 1,
     Op.ACKNOWLEDGE: 2,
+    Op.PUT_BACK: 1,
 }
 """The number of each command's arguments."""
 
@@ -577,6 +590,14 @@ class GroupMachine(Machine):
                 doc="Body: a reply",
                 answer="CONDITION: this membership of this session has ended, or the sender no longer waits",
             ),
+            Op.PUT_BACK: Operation(
+                "PUT_BACK",
+                TOKEN,
+                space=Space.FREES,
+                level=LEVEL_OF_TAKEOVERS,
+                doc=f"Puts back up to {SLICE_MESSAGES} messages that the member has not acknowledged",
+                answer="CONDITION: this membership of this session has ended",
+            ),
         },
         {
             QueryOp.GET: Operation(
@@ -605,7 +626,7 @@ class GroupMachine(Machine):
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
-        if op not in _ARGUMENTS:
+        if op not in _ARGUMENTS or (op == Op.PUT_BACK and ctx.level < LEVEL_OF_TAKEOVERS):
             return _BAD_OP
         refusal = _refusal(op, args, body)
         if refusal is not None:
@@ -626,6 +647,8 @@ class GroupMachine(Machine):
             return _acknowledge(ctx, id, args[0], args[1], body)
         if op == Op.UPDATE:
             _save(ctx, id, member._replace(metadata=body), UPDATED)
+        elif op == Op.PUT_BACK:
+            _put_back_all(ctx, id, args[0])
         else:
             _leave(ctx, id, member)
         return OK
@@ -666,6 +689,11 @@ class GroupMachine(Machine):
         member = None if row is None else _decode(row)
         if member is not None and member.token == first:
             _remove(ctx, id, member)
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """The session's memberships."""
+        rows = view.view(_HELD).scan(U64.pack(session), U64.pack(session + 1))
+        return [Release(Op.LEAVE, [U64.unpack_from(key, U64.size)[0]]) for key, _ in rows]
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Ends one of the session's memberships, or removes a slice of its receivers or of its messages."""

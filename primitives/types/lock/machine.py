@@ -25,7 +25,7 @@ from quorate.primitives.levels import LEVEL_OF_LOCK_DELAYS
 from quorate.primitives.replicated.arguments import BAD_ARGS, within
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
-from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.claims import Claim, Release
 from quorate.primitives.wire.limits import LOCK_IDLE_MS, TTL_MS_MAX
 from quorate.primitives.wire.operations import CHECK, TOKEN, Boolean, Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
@@ -161,6 +161,11 @@ class Locks:
     def is_closed(self, view: View, name: bytes) -> bool:
         """Whether the delay of a holder whose session has ended keeps the lock closed."""
         return self._state(view, name).closed_until_ms > 0
+
+    def list_held(self, view: View, session: int) -> list[tuple[bytes, int]]:
+        """Returns the name and the token of each lock that a session holds."""
+        rows = view.view(self._held_table).scan(U64.pack(session), U64.pack(session + 1))
+        return [(name, HOLDING.unpack(grant)[1]) for grant, name in rows]
 
     def claims(self, view: View) -> Iterator[Claim]:
         """See :meth:`Machine.claims`. The key is the lock's name."""
@@ -394,6 +399,10 @@ class LockMachine(Machine):
     def timer(self, ctx: Context, payload: bytes) -> None:
         """Continues to pass on a lock."""
         _LOCKS.timer(ctx, payload)
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """The lock, if the session holds it."""
+        return [Release(Op.RELEASE, [token]) for _, token in _LOCKS.list_held(view, session)]
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Passes on the session's lock, and removes its waiters, in slices."""

@@ -23,7 +23,7 @@ from quorate.primitives.replicated.arguments import (
 from quorate.primitives.replicated.entries import claim, encode_entry, find, meta_of, place, value_of, write
 from quorate.primitives.replicated.machine import ALL_KEYS, OK, Context, Machine, Result, View
 from quorate.primitives.types.lock.machine import Locks
-from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.claims import Claim, Release
 from quorate.primitives.wire.integers import decode_integer, encode_integer
 from quorate.primitives.wire.limits import (
     INT_MAX,
@@ -681,6 +681,10 @@ class MapMachine(Machine):
             _LOCKS.timer(ctx, payload)
         else:
             entries.timer(ctx, payload)
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """The locks of the session's keys."""
+        return [Release(Op.UNLOCK, [key, token]) for key, token in _LOCKS.list_held(view, session)]
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Removes a slice of the session's entries, and passes on a slice of its locks."""

@@ -9,7 +9,7 @@ from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
 from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op
 from quorate.primitives.replicated.machine import Context, Machine, Result, View
 from quorate.primitives.replicated.permits import PAGE, Permits
-from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.claims import Claim, Release
 from quorate.primitives.wire.limits import LOCK_IDLE_MS
 from quorate.primitives.wire.operations import CHECK, TOKEN, Boolean, Operation, Operations, Space
 
@@ -124,6 +124,10 @@ class ReadWriteLockMachine(Machine):
     def timer(self, ctx: Context, payload: bytes) -> None:
         """Continues to serve requests."""
         _PERMITS.serve(ctx, _PERMITS.state(ctx))
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """What the session holds, to read or to write."""
+        return [Release(Op.RELEASE, [token]) for token in _PERMITS.list_tokens(view, session)]
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Frees what the session holds, and removes its requests, in slices."""

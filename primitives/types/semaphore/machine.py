@@ -11,7 +11,7 @@ from quorate.primitives.replicated import settings
 from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.replicated.permits import PAGE, Permits
-from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.claims import Claim, Release
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.operations import CHECK, TOKEN, Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
@@ -144,6 +144,10 @@ class SemaphoreMachine(Machine):
     def timer(self, ctx: Context, payload: bytes) -> None:
         """Continues to serve requests."""
         _PERMITS.serve(ctx, _PERMITS.state(ctx))
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """The session's permits."""
+        return [Release(Op.RELEASE, [token]) for token in _PERMITS.list_tokens(view, session)]
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Frees the session's permits, and removes its requests, in slices."""

@@ -70,6 +70,7 @@ from quorate.primitives.types.work_queue.machine_tasks import (
     serve,
     state_of,
 )
+from quorate.primitives.wire.claims import Release
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PAGE_BYTES_MAX, TTL_MS_MAX
 from quorate.primitives.wire.operations import (
@@ -692,6 +693,17 @@ class WorkQueueMachine(Machine):
             task = find(ctx, state, id)
             if task is not None:  # Otherwise it is cleared.
                 serve(ctx, tasks.time_out(ctx, state, id, task))
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """The session's tasks. A timer's handle begins with its deadline."""
+        state, grants = state_of(view), []
+        for key, _ in view.view(HELD).scan(U64.pack(session), U64.pack(session + 1)):
+            id = HELD_BY.unpack(key)[1]
+            task = find(view, state, id)
+            if task is not None:  # Otherwise it is cleared.
+                end_ms = 0 if task.timer == NO_TIMER else U64.unpack_from(task.timer)[0]
+                grants.append(Release(Op.RELEASE, [id, task.token], end_ms))
+        return grants
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Returns a slice of the session's tasks, and removes a slice of its waiting workers."""

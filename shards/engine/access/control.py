@@ -358,8 +358,7 @@ class AccessControl:
         return self._holds.admit(guard, group, session_id)
 
     def renews(self, guard: Guard, origin: Origin, group: int, record: bytes) -> bool:
-        """Returns whether to serve a record that prolongs a session: REGISTER, which registers it with a
-        group, or JOIN, which continues it in a slot that has moved.
+        """Returns whether to serve a record that prolongs a session: REGISTER, JOIN or TAKE_OVER.
 
         A user must not keep locks or other grants in primitives that the user may not write. If the session
         is due for a background check of that rule, the check is queued. If the record must wait for the

@@ -2,9 +2,9 @@
 
 A session's *holds* are the primitives, such as locks, that it holds or waits for. A session does not record a
 user, so the node uses the rights of the user who keeps it alive. Each request that prolongs a session is
-reported here: KEEPALIVE, REGISTER and JOIN. The first such request on a connection starts a check. So does
-the first after a lost right, and the first after a new shard map, since slots that move bring holds with
-them. A session that gets no such request expires by itself.
+reported here: KEEPALIVE, REGISTER, JOIN and TAKE_OVER. The first such request on a connection starts a
+check. So does the first after a lost right, and the first after a new shard map, since slots that move bring
+holds with them. A session that gets no such request expires by itself.
 
 A check asks the group's leader. It continues when the connection closes, covers any number of holds, and is
 repeated if it fails. But it can take long: a user can queue thousands, and a leader can be silent. Allowing
@@ -214,7 +214,7 @@ class HoldChecks:
         driver = self._groups.get(GroupId(check.group))
         if driver is None or driver.is_sidelined or not driver.replica.is_voter:
             return None
-        sessions = driver.applier.session_table.of(check.session_id)
+        sessions = driver.applier.session_table.of_family(check.session_id)
         numbers = [session.number for session in sessions if not session.closing]
         ids, following = driver.applier.inspection.held(numbers, b"", HOLDS_A_PAGE)
         is_complete = following is None

@@ -3,19 +3,23 @@
 A new task and cancel scope would cost as much as the call itself, so both serve one call after another.
 
 Any call may wait for long, if only because its group is down. So each call begins at once, or is refused.
+
+When the node stops, a session with a secret loses no call. Calls in flight end as usual. Those that wait are
+withdrawn, and like all later ones they get the result ``repeat``.
 """
 
 from __future__ import annotations
 
 import math
 from collections import deque
+from collections.abc import Awaitable
 from functools import partial
 from operator import itemgetter
 from typing import Any, Final
 
 import trio
 
-from quorate.primitives.errors import Overloaded
+from quorate.primitives.errors import Overloaded, Unavailable
 from quorate.shards.frontends.api.errors import EXPECTED, cancelled, described
 from quorate.shards.frontends.api.invoking import Invoker, single
 from quorate.shards.frontends.api.messages import class_of
@@ -29,6 +33,11 @@ CALL_BYTES: Final = 2048
 IDLE_MAX: Final = 1024
 SLICE_CALLS: Final = 512
 MESSAGE_BYTES: Final = 256 * 1024
+DRAIN_S: Final = 2.0
+"""When the node stops, calls in flight may take this long."""
+_LOOK_S: Final = 0.01
+_STOPPING: Final = "the node is about to stop"
+_REPEAT: Final = described(Unavailable(_STOPPING))
 Request: Final = class_of("SessionServiceBatchRequest")
 _Response: Final = class_of("SessionServiceBatchResponse")
 _Result = tuple[int, bytes, dict[str, Any] | None]
@@ -37,12 +46,12 @@ _id_of: Final = itemgetter(0)
 
 
 class _Call:
-    __slots__ = ("id", "invoker", "is_given_up", "request", "scope")
+    __slots__ = ("id", "invoker", "is_given_up", "is_moved", "request", "scope")
 
     def __init__(self, id: int, invoker: Invoker, request: bytes) -> None:
         self.id, self.invoker, self.request = id, invoker, request
         self.scope: trio.CancelScope | None = None
-        self.is_given_up = False
+        self.is_given_up = self.is_moved = False
 
 
 class Batch:
@@ -60,18 +69,35 @@ class Batch:
         self._written: list[_Result] = []
         """The results of writes, until they are put in order."""
         self._sender: Final = trio.lowlevel.ParkingLot()
-        self._has_ended = False
+        self._has_ended = self._is_leaving = False
+        self._limit: Final = trio.CancelScope()
+
+    def leave(self) -> None:
+        """The node is about to stop: withdraws the calls that wait, and begins no more."""
+        self._is_leaving = True
+        self._limit.relative_deadline = DRAIN_S
+        for call in self._calls.values():
+            if call.invoker.is_idle_wait and not call.is_given_up:
+                call.is_moved = True
+                self._give_up(call)
 
     async def serve(self, first: Any) -> None:
         """Serves until the program sends no more, and all its calls have ended."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._receive, first, nursery)
-            while self._calls or self._written or self._response_bytes or not self._has_ended:
-                if not self._written and not self._response_bytes:
-                    await self._sender.park()
-                await self._answer_writes()
-                self._send()
-            nursery.cancel_scope.cancel()
+        with self._limit:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._receive, first, nursery)
+                while self._calls or self._written or self._response_bytes or not self._has_ended:
+                    if not self._written and not self._response_bytes:
+                        await self._sender.park()
+                    await self._answer_writes()
+                    self._send()
+                nursery.cancel_scope.cancel()
+            groups = self._session.client.driver.core.groups
+            # The next node would fence a withdrawal that is still on its way, and its element would be lost.
+            while self._is_leaving and any(group.is_withdrawing for group in groups.values()):  # noqa: ASYNC110
+                await trio.sleep(_LOOK_S)
+        if self._limit.cancelled_caught:
+            raise Unavailable(_STOPPING)
 
     async def _answer_writes(self) -> None:
         """Answers the writes to a partition in the order in which they took effect, if their ids ascend.
@@ -111,12 +137,14 @@ class Batch:
         call = self._calls.get(id)
         if not path:
             if call is not None:
-                call.is_given_up = True
-                if call.scope is not None:
-                    call.scope.cancel()
+                call.is_moved = False
+                self._give_up(call)
             return
         if call is not None:
             raise ValueError(f"a call with the id {id} is still under way; give each call its own")
+        if self._is_leaving:
+            self._answer(id, b"", _REPEAT)
+            return
         try:
             invoker = single(path)
             if self._bytes >= invoker.room(BYTES_MAX):
@@ -127,6 +155,12 @@ class Batch:
         call = self._calls[id] = _Call(id, invoker, request)
         self._bytes += len(request) + CALL_BYTES
         self._unbegun.append(call)
+
+    @staticmethod
+    def _give_up(call: _Call) -> None:
+        call.is_given_up = True
+        if call.scope is not None:
+            call.scope.cancel()
 
     async def _work(self) -> None:
         calls = self._unbegun
@@ -139,7 +173,7 @@ class Batch:
                         await self._idle.park()
                     call = calls.popleft()
                     if call.is_given_up:
-                        self._finish(call, b"", cancelled(is_undone=True))
+                        self._finish(call, b"", _REPEAT if call.is_moved else cancelled(is_undone=True))
                         continue
                     call.scope, run = scope, partial(self._run, call)
                     try:
@@ -150,11 +184,10 @@ class Batch:
                         break
             if scope.cancelled_caught:
                 error_of_call = cancelled(is_undone=call.invoker.is_undone, outage=self._session.outage())
-                self._finish(call, b"", error_of_call)
+                self._finish(call, b"", _REPEAT if call.is_moved else error_of_call)
 
-    async def _run(self, call: _Call) -> bytes:
-        session, invoker = self._session, call.invoker
-        return invoker.response(session, await invoker.call(session, invoker.parse(call.request)))
+    def _run(self, call: _Call) -> Awaitable[bytes]:
+        return call.invoker.answer(self._session, call.invoker.parse(call.request))
 
     def _finish(self, call: _Call, response: bytes, error: dict[str, Any] | None = None) -> None:
         del self._calls[call.id]
@@ -170,7 +203,9 @@ class Batch:
     def _answer(self, id: int, response: bytes, error: dict[str, Any] | None) -> None:
         if not self._response_bytes:
             self._sender.unpark()
-        self._response.results.add(id=id, response=response, error=error)
+        result = self._response.results.add(id=id, response=response, error=error)
+        if error is _REPEAT:
+            result.repeat = True
         self._response_bytes += len(response) + 64
         if self._response_bytes >= MESSAGE_BYTES:
             self._send()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Final
 
+from quorate.shards.frontends.api.batches import DRAIN_S
 from quorate.shards.frontends.api.errors import error_of, failure_of
 from quorate.shards.frontends.api.invoking import METHODS, invoker_of
 from quorate.shards.frontends.api.service import BATCH, OPEN, STREAMS_MAX
@@ -27,5 +28,6 @@ API: Final = Dialect(
     is_read=_is_read,
     refuse=lambda denial: failure_of(error_of(denial)),
     no_http=NO_HTTP,
+    leave_s=DRAIN_S + 1,
     streams_max=STREAMS_MAX + 8192,  # The rest is room for calls that the service refuses with a reason.
 )

@@ -15,7 +15,7 @@ from quorate.router.client.client import Client
 from quorate.router.languages.schema import Method, Service
 from quorate.shards.frontends.api.errors import described
 from quorate.shards.frontends.api.messages import ABSENT, SCHEMA, class_of, field_writer, fields_reader
-from quorate.shards.frontends.api.sessions import Session
+from quorate.shards.frontends.api.sessions import Session, Unsettled
 
 HANDLES_MAX: Final = 4096
 """A session caches this many handles, whose targets have up to ``TARGET_BYTES_MAX``."""
@@ -42,6 +42,11 @@ class Invoker:
             method.kind == "taking" and method.name not in ("transact", "send", "send_any", "grant")
         )
         """Whether a cancelled call leaves no effect."""
+        waits_to_take = (
+            self.kind == "taking" and self.is_undone and not self.name.startswith(("try_", "poll"))
+        )
+        self.is_idle_wait: Final = waits_to_take or self.name.startswith("wait_for")
+        """Whether it may wait for long, and another node can as well wait instead."""
         self._is_of_holder: Final = method.name == "complete_many" or (
             method.kind == "plain" and (service.target == "HeldTarget" or service.name == "KvLease")
         )
@@ -90,7 +95,8 @@ class Invoker:
         return _opener(self._service.name)(client, self._target(request.target))
 
     def call(self, session: Session, request: Any) -> Any:
-        """Calls the method. Returns an awaitable, or the iterator of a listing."""
+        """Calls the method. Returns an awaitable, or the iterator of a listing. Either this or the awaitable
+        may raise :class:`Unsettled`."""
         owner, arguments = self.owner(session, request), self.arguments(request)
         if owner is None:
             return self._forgotten()
@@ -101,6 +107,14 @@ class Invoker:
         if self._adapter is not None:
             return self._adapter(session, getattr(owner, self.name), **arguments)
         return getattr(owner, self.name)(**arguments)
+
+    async def answer(self, session: Session, request: Any) -> bytes:
+        """Calls a method that has one response, and returns that."""
+        while True:
+            try:
+                return self.response(session, await self.call(session, request))
+            except Unsettled as unsettled:
+                await unsettled.settled.wait()
 
     async def _forgotten(self) -> bool:
         if not self._is_bool:
@@ -172,6 +186,9 @@ async def _transact(
 def _step(session: Session, invoker: Invoker, data: bytes, index: int) -> Step[Any]:
     request = invoker.parse(data)
     owner = invoker.owner(session, request)
+    if invoker.name == "complete_many":
+        for number in request.tasks:  # Inside the transaction, Unsettled would count as a failed step.
+            session.held(number)
     if owner is None:
         raise NotApplied(f"the grant of step {index + 1} was released or lost; no step took effect", index)
 

@@ -35,7 +35,7 @@ class Holder(Protocol):
     """A session, as answers need it."""
 
     def hold(self, held: Held) -> dict[str, Any]:
-        """Keeps a grant, and returns its fields ``held`` and ``until``."""
+        """Keeps a grant, and returns its fields ``held``, ``until`` and ``ticket``."""
 
 
 Read = Callable[[Any], Any]

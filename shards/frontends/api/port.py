@@ -14,7 +14,7 @@ from typing import Final
 
 import trio
 
-from quorate.primitives.levels import LEVEL_OF_CALLERS
+from quorate.primitives.levels import LEVEL_OF_CALLERS, LEVEL_OF_TAKEOVERS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.router.client.client import Client, attach
 from quorate.router.links.link import ByteLink
@@ -107,7 +107,7 @@ class GrpcPort:
         return state is not None and not lacks_quorum(state, group, engine.node, peers)
 
     def connect(
-        self, login: Login, timeout_s: float, namespace: str | None, name: str | None
+        self, login: Login, timeout_s: float, namespace: str | None, name: str | None, session_id: bytes
     ) -> AbstractAsyncContextManager[Client]:
         """A client with the rights of that caller."""
         return attach(
@@ -119,7 +119,12 @@ class GrpcPort:
             # The engine refuses a revoked token before the gate ends the session. Calls must outwait that, or
             # they would fail for good, although the program may have a new token.
             identity="the gRPC call",
+            session_id=session_id,
         )
+
+    def can_move_sessions(self) -> bool:
+        """Whether the cluster has the feature level for it."""
+        return self._engine.cluster is not None and self._engine.cluster.level >= LEVEL_OF_TAKEOVERS
 
     async def _dial(self, login: Login, address: str) -> ByteLink:
         await trio.lowlevel.checkpoint()

@@ -6,14 +6,17 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Iterator
 from contextlib import AbstractAsyncContextManager, aclosing, contextmanager, nullcontext
 from functools import partial
+from hashlib import blake2b
 from typing import Any, Final, NamedTuple, Protocol
 
 import trio
 
 from quorate.primitives.errors import ClientClosed, Overloaded, Unavailable
+from quorate.primitives.levels import LEVEL_OF_TAKEOVERS
 from quorate.primitives.types.log.handle import LogEntry
 from quorate.primitives.wire.codec import check_name, check_namespace
 from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.takeovers import GENERATION_MAX, family_of, make_session_id
 from quorate.router.client.client import Client
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause
@@ -30,7 +33,8 @@ from quorate.shards.frontends.api.errors import (
 )
 from quorate.shards.frontends.api.invoking import METHODS, Invoker, invoker_of
 from quorate.shards.frontends.api.messages import class_of
-from quorate.shards.frontends.api.sessions import Session
+from quorate.shards.frontends.api.sessions import HOLDS_MAX, NUMBER_BITS, Moving, Session
+from quorate.shards.frontends.api.tickets import Claims
 from quorate.shards.frontends.api.watches import Stalls, watch
 from quorate.shards.frontends.gate.connection_limits import ClientLimits, SessionShares
 from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
@@ -45,6 +49,8 @@ TIMEOUT_S: Final = 10.0
 SESSIONS_MAX: Final = 1000
 STREAMS_MAX: Final = 32_768
 """The watches, listings and calls outside a batch that one connection may have under way."""
+CLAIM_BYTES_MAX: Final = 32 << 20
+_ENDLESS: Final = ("tail", "observe")
 
 
 class Login(NamedTuple):
@@ -59,9 +65,12 @@ class Place(Protocol):
     """Where the service runs: a proxy, or a node."""
 
     def connect(
-        self, login: Login, timeout_s: float, namespace: str | None, name: str | None
+        self, login: Login, timeout_s: float, namespace: str | None, name: str | None, session_id: bytes
     ) -> AbstractAsyncContextManager[Client]:
-        """A client with the rights of that caller."""
+        """A client with the rights of that caller. Its id is random if ``session_id`` is empty."""
+
+    def can_move_sessions(self) -> bool:
+        """Whether a session can be taken over here, and from here."""
 
     def trouble(self) -> str:
         """Why programs should go elsewhere, such as a node that is cut off; empty if they need not."""
@@ -178,10 +187,13 @@ class Service:
         namespace = check_namespace(ping.namespace) if ping.HasField("namespace") else None
         name = check_name(ping.name) if ping.name else None
         connect = partial(self._place.connect, caller, timeout_s, namespace, name)
-        session = Session(caller, connect, timeout_s, exchange.send)
+        moving = await self._read_moving(caller, ping, exchange) if ping.secret or ping.generation else None
+        session = Session(caller, connect, timeout_s, exchange.send, moving)
         async with self._opening:
             await self._start(session.id, caller, session)
-        exchange.allow_pause(timeout_s)  # A session does not outlive its connection.
+        exchange.allow_pause(timeout_s)  # A program that has only paused must find its connection.
+        if moving is not None:
+            exchange.on_leave(session.leave)
         sound_s, settings = trio.current_time(), session.client.driver.core.settings
         try:
             with session.used():
@@ -190,7 +202,7 @@ class Service:
                         sound_s = trio.current_time()
                     elif trio.current_time() - sound_s >= settings.timeout_ms / 1000:
                         raise Unavailable(trouble)  # Its leases in the lost groups have run out anyway.
-                    session.ping(ping.clock, ping.held)
+                    session.ping(ping.clock, ping.held, trouble)
                     if (data := await exchange.receive()) is None:
                         return
                     ping = parse(data)
@@ -198,6 +210,37 @@ class Service:
             raise Unauthenticated(str(error)) from None
         session.close()
         await session.ended.wait()
+
+    async def _read_moving(self, login: Login, first: Any, exchange: Exchange) -> Moving:
+        """Reads the secret, the generation and all claims. Ends the session's earlier generations here."""
+        secret, generation = first.secret, first.generation
+        if not 16 <= len(secret) <= 64:
+            raise ValueError(f"a session's secret has 16 to 64 bytes, not {len(secret)}")
+        if not 0 <= generation <= GENERATION_MAX:
+            raise ValueError(f"a session's generation is 0 to {GENERATION_MAX}, not {generation}")
+        # With the user in the id, a leaked secret gives no other user the session.
+        session_id = make_session_id(blake2b(login.caller.user.encode(), key=secret).digest(), generation)
+        if not generation:
+            return Moving(session_id, None, self._place.can_move_sessions)
+        if not self._place.can_move_sessions():
+            raise Unavailable(
+                f"only a node of a cluster at feature level {LEVEL_OF_TAKEOVERS} takes sessions over"
+            )
+        claims, message, size = list(first.claims), first, 0
+        while message.has_more_claims and len(claims) <= 2 * HOLDS_MAX and size <= CLAIM_BYTES_MAX:
+            data = await _first(exchange)
+            message, size = type(first).FromString(data), size + len(data)
+            claims += message.claims
+        if len(claims) > 2 * HOLDS_MAX or size > CLAIM_BYTES_MAX:
+            raise ValueError(f"a takeover has at most {2 * HOLDS_MAX} claims, with {CLAIM_BYTES_MAX} bytes")
+        if any(not 0 < claim.held < generation << NUMBER_BITS for claim in claims):
+            raise ValueError("a claim names a grant that no earlier generation has given out")
+        moving = Moving(session_id, Claims(claims), self._place.can_move_sessions)
+        for other in self.sessions.values():
+            earlier = b"" if other.moving is None else other.moving.session_id
+            if earlier < session_id and family_of(earlier) == family_of(session_id):
+                other.give_way()
+        return moving
 
     def _trouble_of(self, session: Session) -> str:
         """Why a program should open its session elsewhere."""
@@ -210,25 +253,30 @@ class Service:
 
     # --- Calls ----------------------------------------------------------------------------------------
 
-    async def _batch(self, exchange: Exchange) -> None:
+    async def _batch(self, exchange: GrpcExchange) -> None:
         caller = await self._identify(exchange.peer)
         first = batches.Request.FromString(await _first(exchange))
         session = await self._session(caller, first.session)
+        batch = batches.Batch(session, exchange)
+        if session.moving is not None:
+            exchange.on_leave(batch.leave)
         with session.used():
-            await batches.Batch(session, exchange).serve(first)
+            await batch.serve(first)
 
     async def _answer(self, path: str, peer: Peer, data: bytes) -> bytes:
         caller, invoker = await self._identify(peer), invoker_of(path)
         request = invoker.parse(data)
         session = await self._session(caller, invoker.session_id(request))
         with session.used(is_call=True), self._counted(peer.connection, invoker):
-            return invoker.response(session, await invoker.call(session, request))
+            return await invoker.answer(session, request)
 
-    async def _stream(self, path: str, exchange: Exchange) -> None:
+    async def _stream(self, path: str, exchange: GrpcExchange) -> None:
         caller, invoker = await self._identify(exchange.peer), invoker_of(path)
         request = invoker.parse(await _first(exchange))
         session = await self._session(caller, invoker.session_id(request))
         serve = self._watch if invoker.kind == "watching" else _take if invoker.kind == "taking" else _list
+        if session.moving is not None and invoker.kind == "listing" and invoker.name not in _ENDLESS:
+            exchange.on_leave(None)  # No other node could continue it.
         with session.used(is_call=True), self._counted(exchange.peer.connection, invoker):
             await serve(invoker, session, request, exchange)
 
@@ -262,7 +310,7 @@ async def _take(invoker: Invoker, session: Session, request: Any, exchange: Exch
     response = None
     async with trio.open_nursery() as nursery:
         nursery.start_soon(give_up)
-        response = invoker.response(session, await invoker.call(session, request))
+        response = await invoker.answer(session, request)
         exchange.send(response)
         nursery.cancel_scope.cancel()
     if response is None:

@@ -6,6 +6,9 @@ The program pings with its clock's reading, and gets a promise on that clock. Th
 2. A timeout without pings ends the session. Otherwise a frozen program would hold its locks for ever.
 3. A grant that is lost early, as by a deletion, is let go only when the program has released it, or its
    promise has run out.
+
+A session with a *secret* can move: the program opens it at another node, with the next generation and the
+tickets of its grants (``tickets.py``). That node promises nothing about a grant until its group has answered.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ import secrets
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, suppress
 from itertools import count
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import trio
 
@@ -23,11 +26,13 @@ from quorate.primitives.errors import ClientClosed, ClusterMismatch, Overloaded,
 from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
 from quorate.primitives.types.election.handle import Term
 from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.takeovers import generation_of
 from quorate.router.client.client import Client
 from quorate.router.session.node_requests import unreachable
 from quorate.shards.engine.access.standing import Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
 from quorate.shards.frontends.api.messages import API_VERSION, encode
+from quorate.shards.frontends.api.tickets import Claims, Rebuilt, make_ticket
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.port import LATE
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -41,6 +46,27 @@ EARLY_S_MAX: Final = 0.25
 At the deadline itself, the caller's library reports an error of its own, which names no group."""
 _PAUSE_S: Final = 0.01
 NEEDS_SESSION: Final = "this call holds something, so its target needs a session: see SessionService.Open"
+
+
+NUMBER_BITS: Final = 32
+"""The number of a grant has its generation above these bits, so that it is unique on all nodes."""
+
+
+class Moving(NamedTuple):
+    """What a session with a secret has besides."""
+
+    session_id: bytes
+    claims: Claims | None
+    """None in the first generation."""
+    is_possible: Callable[[], bool]
+    """Whether the cluster can move sessions by now."""
+
+
+class Unsettled(Exception):
+    """A call needs a claimed grant whose group has not answered yet. It has had no effect."""
+
+    def __init__(self, settled: trio.Event) -> None:
+        self.settled: Final = settled
 
 
 class _Hold:
@@ -67,11 +93,13 @@ class Session:
     def __init__(
         self,
         caller: Hashable,
-        connect: Callable[[], AbstractAsyncContextManager[Client]],
+        connect: Callable[[bytes], AbstractAsyncContextManager[Client]],
         timeout_s: float,
         tell: Callable[[bytes], object] | None,
+        moving: Moving | None = None,
     ) -> None:
-        """``tell`` sends a promise. Without it the session holds nothing, and ends when it is not used."""
+        """``connect`` takes the client's id, or no bytes for a random one. ``tell`` sends a promise. Without
+        it the session holds nothing, and ends when it is not used."""
         self.id: Final = secrets.token_hex(16)
         self.caller: Final = caller
         self.timeout_s: Final = timeout_s
@@ -82,7 +110,13 @@ class Session:
         self._connect: Final = connect
         self._tell: Final = tell
         self._holds: Final[dict[int, _Hold]] = {}
-        self._numbers: Final = count(1)
+        self.moving: Final = moving
+        self._numbers: Final = count(1 + (generation_of(moving.session_id) << NUMBER_BITS if moving else 0))
+        self._claims = None if moving is None else moving.claims
+        """Until the first ping."""
+        self._unsettled: Final = {} if self._claims is None else self._claims.pending
+        self._trouble = ""
+        self._is_leaving = self._has_moved = False
         self._heard_s, self._their_us = trio.current_time(), 0
         self._life: Final = trio.CancelScope(deadline=self._heard_s + timeout_s)
         self._uses: Final[dict[trio.CancelScope, float]] = {}
@@ -102,7 +136,8 @@ class Session:
     async def run(self, started: Callable[[], object]) -> None:
         """Runs the client until the program closes the session or falls silent."""
         try:
-            async with self._connect() as self.client, trio.open_nursery() as self._nursery:
+            session_id = b"" if self.moving is None else self.moving.session_id
+            async with self._connect(session_id) as self.client, trio.open_nursery() as self._nursery:
                 self.client.driver.core.follow_another()  # Programs replace a lost session unasked.
                 started()
                 try:
@@ -115,7 +150,8 @@ class Session:
 
     def _end(self) -> None:
         self._is_over = True
-        if self._tell is not None and (self._denial is not None or not self._life.cancel_called):
+        is_given_up = self._life.cancel_called and self._denial is None and not self._has_moved
+        if self._tell is not None and not is_given_up:
             self.client.driver.keeps_session = True  # Rule 1.
         for hold in self._holds.values():
             hold.held.leave_to_session()  # So a lock's delay applies, and a task counts its lost worker.
@@ -133,6 +169,16 @@ class Session:
         if not self.is_over:
             self._denial = denial
             self._life.cancel()
+
+    def give_way(self) -> None:
+        """A later generation takes the session over: ends this one, and releases nothing."""
+        self._has_moved = True
+        self._life.cancel()
+
+    def leave(self) -> None:
+        """The node is about to stop: tells the program to move."""
+        self._is_leaving = True
+        self._promise([])
 
     @property
     def is_over(self) -> bool:
@@ -181,7 +227,8 @@ class Session:
         """A second client, for watches. In the first, a slow reader would delay the answers of all calls."""
 
         async def keep(task_status: trio.TaskStatus[Client]) -> None:
-            async with self._connect() as client:
+            async with self._connect(b"") as client:
+                client.driver.core.learn_nodes(self.client.driver.core)
                 task_status.started(client)
                 await trio.sleep_forever()
 
@@ -229,13 +276,18 @@ class Session:
 
     # --- Promises -------------------------------------------------------------------------------------
 
-    def ping(self, their_us: int, numbers: Sequence[int]) -> None:
-        """Prolongs the session and the grants that the program names, and releases forgotten ones."""
+    def ping(self, their_us: int, numbers: Sequence[int], trouble: str = "") -> None:
+        """Prolongs the session and the grants that the program names, and releases forgotten ones.
+        ``trouble`` says why another node may serve the program better."""
         self._check_open()
         if not 0 <= their_us < 1 << 62 or len(numbers) > 2 * HOLDS_MAX:
             raise ValueError(f"a ping has a clock from 0, in microseconds, and up to {HOLDS_MAX} grants")
         now_s = self._heard_s = trio.current_time()
-        self._their_us = their_us
+        self._their_us, self._trouble = their_us, trouble
+        if self._claims is not None:  # Only now can a promise refer to the program's clock.
+            claims, self._claims, driver = self._claims, None, self.client.driver
+            takeover = driver.core.take_over(driver.begin(), claims.keys)
+            self._nursery.start_soon(claims.settle, self.client, takeover, self._keep_rebuilt)
         self._life.deadline = now_s + self.timeout_s  # Rule 2.
         for number in numbers:
             if (hold := self._holds.get(number)) is not None:
@@ -246,7 +298,7 @@ class Session:
                 del self._holds[number]
                 if hold.dropped is not None or not hold.held.is_done:
                     self._attended(number, hold).set()
-        self._promise(numbers)
+        self._promise([one for one in numbers if one not in self._unsettled] if self._unsettled else numbers)
 
     def _promise(self, numbers: Sequence[int]) -> None:
         assert self._tell is not None
@@ -262,6 +314,9 @@ class Session:
                 state=state,
                 outage=unreachable(failures) if failures and state != "connected" else "",
                 api_version=API_VERSION,
+                is_movable=self.moving is not None and self.moving.is_possible(),
+                is_leaving=self._is_leaving,
+                trouble=self._trouble,
             )
         )
 
@@ -284,17 +339,29 @@ class Session:
             raise Overloaded(f"the session already has {HOLDS_MAX} grants; release some")
 
     def hold(self, held: Held) -> dict[str, Any]:
-        """Keeps a grant, and returns its fields ``held`` and ``until``."""
+        """Keeps a grant, and returns its fields ``held``, ``until`` and ``ticket``."""
         if self.is_over:
             raise SessionLost("the session ended before the grant could be delivered")
         number = next(self._numbers)
+        until = self._until(self._keep(number, held))
+        return {"held": number, "until": until, "ticket": b"" if self.moving is None else make_ticket(held)}
+
+    def _keep(self, number: int, held: Held) -> _Hold:
         hold = self._holds[number] = _Hold(held)
         if isinstance(held, Term):  # Only a term that is entered notices that it is deposed.
             self._attended(number, hold)
-        return {"held": number, "until": self._until(hold)}
+        return hold
+
+    def _keep_rebuilt(self, claims: list[Rebuilt]) -> None:
+        for number, held, is_whole in claims:
+            if held is not None:
+                self._keep(number, held).is_lost = not is_whole
+        self._promise([claim.number for claim in claims])
 
     def held(self, number: int) -> Held | None:
-        """The grant with that number, unless the session has forgotten it."""
+        """The grant with that number, unless the session has forgotten it. Raises :class:`Unsettled`."""
+        if number in self._unsettled:
+            raise Unsettled(self._unsettled[number])
         if self._tell is None:
             raise ValueError(NEEDS_SESSION)
         hold = self._holds.get(number)

@@ -30,6 +30,7 @@ class Dialect:
         may_use_tls_1_2: bool = False,
         has_silent_streams: bool = False,
         streams_max: int = STREAMS_MAX,
+        leave_s: float = 1.0,
     ) -> None:
         self.name: Final = name
         """For the log: "the port for NAME"."""
@@ -58,5 +59,7 @@ class Dialect:
         """Whether the node's setting for that version applies."""
         self.has_silent_streams: Final = has_silent_streams
         """Whether clients open streams long before their first request."""
+        self.leave_s: Final = leave_s
+        """When the node stops, calls under way may take this long."""
         self.streams_max: Final = streams_max
         """HTTP/2's limit for the calls of a connection. Clients hold further calls back in silence."""

@@ -69,6 +69,10 @@ class GrpcExchange:
         self._has_ended = self._has_ended or is_end
         self._more.unpark_all()
 
+    def on_leave(self, leave: Callable[[], None] | None) -> None:
+        """When the node stops, lets this call go on for a while, and calls ``leave`` instead of ending it."""
+        self.call.leave = leave
+
     def _leave(self) -> None:
         self._link.connection.fail(self.call, Status.UNAVAILABLE, self._link.dialect.stopped)
         if self.call.cancel is not None:

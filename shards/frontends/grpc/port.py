@@ -40,8 +40,6 @@ NEARLY_FULL: Final = 0.9
 """Once a port has this share of its maximum of connections, it closes the unused ones."""
 IDLE_S: Final = 60.0
 """A connection is not used if there was no call for this time."""
-LEAVE_S: Final = 1.0
-"""When the node stops, calls under way may take this long."""
 LATE: Final = "the time that the client gave is over"
 SILENT_CALLS_MAX: Final = 64
 """So many calls of a connection may stay without a request for longer than a greeting takes."""
@@ -170,13 +168,13 @@ class Port:
 
     async def leave(self) -> None:
         """The node is about to stop: sends further calls to other nodes, and waits for those under way,
-        for up to ``LEAVE_S``. Streams end at once, so that clients go on with them at another node."""
+        for up to ``Dialect.leave_s``. Most streams end at once, so that clients continue them elsewhere."""
         self._left = trio.Event()
         for link in list(self._open):
             with self._contained(link):
                 link.leave()
         if self._open:
-            with trio.move_on_after(LEAVE_S):
+            with trio.move_on_after(self._dialect.leave_s):
                 await self._left.wait()
 
     # --- For links ------------------------------------------------------------------------------------------

@@ -20,6 +20,7 @@ from quorate.primitives.wire.records import (
     EndSession,
     Query,
     Register,
+    TakeOver,
     Type,
 )
 from quorate.router.wire.status import CallTotals
@@ -183,7 +184,7 @@ class Counts:
         for at, record in enumerate(entry.records):
             if isinstance(record, (Command, CommandBatch)):
                 type_: int = record.type
-            elif isinstance(record, (Register, EndSession)):
+            elif isinstance(record, (Register, TakeOver, EndSession)):
                 type_ = Type.SESSION
             else:
                 continue  # The node's own records.

@@ -1,0 +1,195 @@
+"""Tickets, from which another node rebuilds a program's grants when it takes the session over.
+
+A ticket is the program's input, and proves nothing. It only says which grant is meant. The grant counts if
+its group lists it for this session (``router/session/takeover.py``).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Annotated, Any, Final, NamedTuple
+
+import msgspec
+import trio
+
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.reference import Reference, Resolved
+from quorate.primitives.types.barrier.handle import Round
+from quorate.primitives.types.election.handle import Term
+from quorate.primitives.types.group.handle import Group, Membership
+from quorate.primitives.types.group.machine import Op as GroupOp
+from quorate.primitives.types.lock.handle import Grant, HeldLocks
+from quorate.primitives.types.map.handle import KeyGrant
+from quorate.primitives.types.read_write_lock.handle import ReadGrant, WriteGrant
+from quorate.primitives.types.semaphore.handle import Permit
+from quorate.primitives.types.work_queue.handle import Task
+from quorate.primitives.types.work_queue.machine_tasks import TASK
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import SLOTS, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import PARTITIONS_MAX
+from quorate.router.client.client import Client
+from quorate.router.session.takeover import GrantKey, Takeover
+
+_Number = Annotated[int, msgspec.Meta(ge=0)]
+_BY_TOKEN: Final[dict[str, Callable[..., Held]]] = {
+    "Grant": Grant,
+    "HeldLocks": Grant,
+    "ReadGrant": ReadGrant,
+    "WriteGrant": WriteGrant,
+    "Round": Round,
+    "Permit": lambda port, ref, token, lease: Permit(port, ref, token, lease, count=0),
+    "Term": lambda port, ref, token, lease: Term(port, ref, token, lease, id=0),
+}
+"""The grants that need only their token. The program already has their other fields."""
+
+
+class _Part(msgspec.Struct, array_like=True):
+    """A grant of one primitive. Nodes of later releases read it, so only add fields at the end."""
+
+    namespace: str
+    name: str
+    home: Annotated[int, msgspec.Meta(ge=0, lt=SLOTS)]
+    created: _Number
+    spread: Annotated[int, msgspec.Meta(ge=0, le=PARTITIONS_MAX)]
+    token: _Number
+    key: bytes = b""
+    """Of a map's lock."""
+    id: Any = None
+    """Of a task or a member."""
+
+    @property
+    def resolved(self) -> Resolved:
+        return Resolved(PrimitiveId(SlotId(self.home), Revision(self.created)), self.spread, b"")
+
+
+class _Ticket(msgspec.Struct, array_like=True):
+    kind: str
+    parts: Annotated[list[_Part], msgspec.Meta(min_length=1)]
+
+    def key_of(self, part: _Part) -> GrantKey:
+        first = (part.key,) if self.kind == "KeyGrant" else (part.id,) if self.kind == "Task" else ()
+        return part.resolved.primitive, (*first, part.token)
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode: Final = msgspec.msgpack.Decoder(_Ticket).decode
+
+
+def make_ticket(held: Held) -> bytes:
+    """Returns the ticket of a grant that was just acquired."""
+    grants = held._grants if isinstance(held, HeldLocks) else [held]
+    return _encode(_Ticket(type(held).__name__, [_describe(grant) for grant in grants]))
+
+
+def _describe(grant: Held) -> _Part:
+    ref = grant._ref
+    assert ref.last is not None
+    primitive, spread, _ = ref.last
+    key = grant._key if isinstance(grant, KeyGrant) else b""
+    id = grant.id if isinstance(grant, Task | Membership) else None
+    return _Part(ref.namespace, ref.name, primitive.slot, primitive.revision, spread, grant.token, key, id)
+
+
+def _read_ticket(number: int, data: bytes) -> _Ticket:
+    with suppress(msgspec.DecodeError):
+        ticket = _decode(data)
+        ids = {"Task": (int,), "Membership": (int, str, bytes)}.get(ticket.kind, (type(None),))
+        is_known = ticket.kind in _BY_TOKEN or ticket.kind in ("KeyGrant", "Task", "Membership")
+        if is_known and all(type(part.id) in ids for part in ticket.parts):
+            return ticket
+    raise ValueError(f"the claim of grant {number} has no valid ticket: send the grant's field `ticket`")
+
+
+class _Claim(NamedTuple):
+    number: int
+    ticket: _Ticket
+    is_receiving: bool
+
+
+class Rebuilt(NamedTuple):
+    """The outcome of a claim."""
+
+    number: int
+    held: Held | None
+    is_whole: bool
+    """False if it is lost. ``held`` then has what is left of several locks."""
+
+
+class Claims:
+    """The grants that a program has brought along from its previous node."""
+
+    def __init__(self, messages: Iterable[Any]) -> None:
+        """Takes messages of the type ``Claim``. Raises ValueError."""
+        self._claims = [
+            _Claim(one.held, _read_ticket(one.held, one.ticket), one.is_receiving) for one in messages
+        ]
+        self.keys: Final = {one.ticket.key_of(part) for one in self._claims for part in one.ticket.parts}
+        self.pending: Final = {one.number: trio.Event() for one in self._claims}
+        """By the grant's number, until its groups have answered."""
+
+    async def settle(self, client: Client, takeover: Takeover, keep: Callable[[list[Rebuilt]], None]) -> None:
+        """Passes the grants to ``keep``, each as soon as its groups have answered."""
+        driver = client.driver
+        with suppress(QuorateError):
+            await driver.outcome(driver.core.catalog.map(driver.begin()))
+        by_slots: dict[frozenset[int], list[_Claim]] = {}
+        for claim in self._claims:
+            parts = claim.ticket.parts if driver.core.shard_map else []
+            slots = frozenset(int(client._locate(part.resolved, part.key)[0]) for part in parts)
+            by_slots.setdefault(slots, []).append(claim)
+        self._claims = []
+
+        async def settle_some(slots: frozenset[int], claims: list[_Claim]) -> None:
+            with suppress(QuorateError):  # What is not adopted by then is lost.
+                for slot in slots:  # Like any call, it waits until the slot is taken over.
+                    await driver.outcome(driver.core.catalog.probe(driver.begin(), slot))
+            rebuilt = [self._rebuild(client, takeover, claim) for claim in claims]
+            for claim in claims:
+                if (event := self.pending.pop(claim.number, None)) is not None:
+                    event.set()
+            keep(rebuilt)
+
+        async with trio.open_nursery() as nursery:
+            for slots, some in by_slots.items():
+                nursery.start_soon(settle_some, slots, some)
+
+    def _rebuild(self, client: Client, takeover: Takeover, claim: _Claim) -> Rebuilt:
+        ticket, grants = claim.ticket, []
+        for part in ticket.parts:
+            self.keys.discard(ticket.key_of(part))
+            if (grant := _rebuild_part(client, takeover, ticket, part)) is not None:
+                grants.append(grant)
+        held: Any = grants[0] if grants else None
+        if grants and ticket.kind == "HeldLocks":
+            held = HeldLocks(client, [grant for grant in grants if isinstance(grant, Grant)])
+        if claim.is_receiving and isinstance(held, Membership):
+            driver = client.driver
+            driver.core.command(driver.begin(), held._ref, GroupOp.PUT_BACK, [held.token], carry_on=True)
+        return Rebuilt(claim.number, held, len(grants) == len(ticket.parts))
+
+
+def _rebuild_part(client: Client, takeover: Takeover, ticket: _Ticket, part: _Part) -> Held | None:
+    adopted = takeover.adopted.pop(ticket.key_of(part), None)
+    if adopted is None or not adopted.lease.clock.is_alive(client.driver.clock()):
+        return None
+    found = part.resolved
+    ref = Reference(part.namespace, part.name, adopted.type, part.spread, None).fixed(found)
+    # A wrong number of partitions would lead to the lease of another slot.
+    if client.driver.core.slot_lease(client._locate(found, part.key)[0]) is not adopted.lease:
+        return None
+    lease = client.lease(ref, key=part.key)
+    if ticket.kind == "KeyGrant":
+        return KeyGrant(client, ref, part.token, lease, part.key)
+    if ticket.kind == "Task":
+        until = math.inf if adopted.end_ms < 0 else adopted.end_ms / 1000
+        return Task(
+            client, ref, TASK.pack(part.id, part.token, 0, 0) + encode_value(None), lease, None, until
+        )
+    if ticket.kind == "Membership":
+        group: Group[Any, Any, Any] = Group(client, part.namespace, part.name)
+        group._ref.resolve(found)
+        return Membership(group, part.token, lease, part.id)
+    return _BY_TOKEN[ticket.kind](client, ref, part.token, lease)

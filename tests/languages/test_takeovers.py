@@ -1,0 +1,263 @@
+"""Any node takes a gRPC session over, and the previous node can do nothing in its name."""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack, suppress
+from itertools import count
+
+import pytest
+from cbor2 import dumps
+
+import quorate.testing
+from tests.helpers.waiting import wait_until
+from tests.languages.api import Api, Failed, Stream, clock, packed
+
+pytestmark = pytest.mark.cluster
+NAMES = (f"name {number}" for number in count())
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with quorate.testing.cluster(groups=2, grpc=True) as started:
+        yield started
+
+
+@pytest.fixture
+def other(cluster):
+    with cluster.blocking_client() as client:
+        yield client
+
+
+class Program:
+    """A program that moves from node to node. Its earlier connections stay open."""
+
+    def __init__(self, nodes, stack):
+        self.nodes, self.stack, self.secret, self.generation = nodes, stack, os.urandom(32), -1
+        self.move()
+
+    def move(self, *grants, receives=False):
+        """Returns the previous connection."""
+        before, self.generation = getattr(self, "api", None), self.generation + 1
+        node = self.nodes[self.generation % len(self.nodes)]
+        claims = [{"held": one.held, "ticket": one.ticket, "is_receiving": receives} for one in grants]
+        self.api = self.stack.enter_context(Api(node.grpc_address, secret=""))
+        self.api.open(secret=self.secret, generation=self.generation, claims=claims)
+        return before
+
+    def until(self, grant):
+        """The first promise about a grant; 0 if it is lost."""
+        return wait_until(lambda: list(self.api.ping(grant.held).held_until))[0]
+
+    def call(self, method, target, /, **fields):
+        return self.api.call(method, {"held": target.held} if hasattr(target, "held") else target, **fields)
+
+
+@pytest.fixture
+def program(cluster):
+    with ExitStack() as stack:
+        yield Program(cluster.nodes, stack)
+
+
+def take_task(program, name):
+    program.call("WorkQueue.Submit", name, value=dumps(1))
+    return program.call("WorkQueue.Take", name)
+
+
+ACQUIRE = {
+    "Grant": lambda program, name: program.call("Lock.Acquire", name),
+    "HeldLocks": lambda program, name: program.call(
+        "Locks.Acquire", {"names": [name + one for one in "abcd"]}
+    ),
+    "KeyGrant": lambda program, name: program.call("KeyLock.Acquire", {"name": name, "key": dumps("key")}),
+    "ReadGrant": lambda program, name: program.call("ReadLock.Acquire", name),
+    "WriteGrant": lambda program, name: program.call("WriteLock.Acquire", name),
+    "Permit": lambda program, name: program.call("Semaphore.Acquire", {"name": name, "permits": 1}),
+    "Term": lambda program, name: program.call("Election.Stand", name),
+    "Membership": lambda program, name: program.call("Group.Join", name, id=dumps("member")),
+    "Round": lambda program, name: program.call("Barrier.Enter", {"name": name, "parties": 1}),
+    "Task": take_task,
+}
+
+
+def test_the_table_has_every_kind_of_grant():
+    from quorate.router.languages.schema import load
+
+    assert {name for name, one in load().messages.items() if one.role == "held"} == ACQUIRE.keys()
+
+
+@pytest.mark.parametrize("kind", ACQUIRE)
+def test_a_claimed_grant_survives_each_move(program, kind):
+    grant = ACQUIRE[kind](program, next(NAMES))
+    for _ in range(3):
+        program.move(grant)
+        assert program.until(grant) > clock()
+    assert program.call(f"{kind}.Release", grant) is True
+
+
+@pytest.mark.parametrize("kind", ACQUIRE)
+def test_a_grant_that_no_claim_names_is_released_and_cannot_be_claimed_later(program, kind):
+    grant = ACQUIRE[kind](program, name := next(NAMES))
+    program.move()
+    again = ACQUIRE[kind](program, name)
+    assert again.held != grant.held
+    program.move(grant, again)
+    assert program.until(grant) == 0 < program.until(again)
+
+
+def test_a_release_right_after_the_move_waits_for_its_claim(program, other):
+    grant = program.call("Lock.Acquire", name := next(NAMES))
+    program.move(grant)
+    assert program.call("Grant.Release", grant) is True
+    assert other.lock(name).holder() is None
+
+
+def test_a_transaction_has_steps_of_claimed_grants(program, other):
+    name = next(NAMES)
+    lock, jobs = {"name": "lock", "together": name}, {"name": "jobs", "together": name}
+    grant, task = program.call("Lock.Acquire", lock), take_task(program, jobs)
+    program.move(grant, task)
+    steps = [
+        packed("WorkQueue.CompleteMany", target=jobs, tasks=[task.held]),
+        packed("Grant.Check", target={"held": grant.held}),
+    ]
+    program.call("Client.Transact", {}, steps=steps)
+    assert other.together(name).work_queue("jobs").stats().assigned == 0
+
+
+def test_the_previous_node_can_neither_write_nor_release_nor_end_the_session(program, other):
+    grant = program.call("Lock.Acquire", name := next(NAMES))
+    program.call("Counter.Add", counter := next(NAMES), n=1)
+    before = program.move(grant)
+    assert program.call("Counter.Add", counter, n=1) == 2
+    assert program.until(grant)
+    with suppress(Failed):
+        assert before.call("Grant.Release", {"held": grant.held}) is False
+    with pytest.raises(Failed, match="another node has taken the session over"):
+        before.call("Counter.Add", counter, n=100)
+    before.close()
+    assert program.call("Counter.Add", counter, n=1) == 3
+    assert other.lock(name).holder().token == grant.token
+    assert program.call("Grant.Check", grant) is True
+
+
+def test_an_earlier_generation_never_wins(program, cluster, other):
+    grant = program.call("Lock.Acquire", name := next(NAMES))
+    program.generation = 4
+    program.move(grant)
+    assert program.until(grant)
+    with Api(cluster.nodes[0].grpc_address, secret="") as late:
+        late.open(secret=program.secret, generation=3)
+        with pytest.raises(Failed, match="SessionLost"):
+            late.call("Lock.Holder", name)
+    assert program.call("Grant.Check", grant) is True
+
+
+def test_calls_that_waited_at_the_previous_node_get_nothing(program, other):
+    lock, queue = other.lock(next(NAMES)), other.queue(next(NAMES))
+    grant = lock.acquire()
+    program.api.begin("Lock.Acquire", lock.name)
+    program.api.begin("Queue.Take", queue.name)
+    wait_until(lambda: lock.waiting() == queue.waiting() == 1)
+    program.move()
+    wait_until(lambda: lock.waiting() == queue.waiting() == 0)
+    grant.release()
+    queue.offer(1)
+    assert (lock.holder(), queue.size()) == (None, 1)
+
+
+def test_entries_of_the_session_last_until_the_last_node_closes_it(program, other):
+    entries = other.map(next(NAMES))
+    program.call("Map.Put", entries.name, key=dumps("key"), value=dumps(1), session=True)
+    program.move().close()
+    program.move()
+    assert program.call("Map.Get", entries.name, key=dumps("key")) == dumps(1)
+    program.api.close()
+    assert entries.get("key") is None
+
+
+def test_a_task_keeps_its_limit(program):
+    program.call("WorkQueue.Submit", name := next(NAMES), value=dumps(1))
+    task = program.call("WorkQueue.Take", name, limit=100)
+    taken = clock()
+    program.move(task)
+    assert clock() < program.until(task) < taken + 100_000_000
+    assert program.call("Task.Extend", task, limit=500) is True
+    assert program.until(task) > taken + 100_000_000
+    assert program.call("Task.Complete", task) is True
+
+
+@pytest.mark.parametrize("receives", [False, True])
+def test_only_a_message_that_may_have_been_lost_comes_again(program, other, receives):
+    member = program.call("Group.Join", name := next(NAMES), id=dumps("member"))
+    with Api(program.nodes[2].grpc_address, secret="") as sender:
+        sender.begin("Group.Send", name, id=dumps("member"), message=dumps("first"))
+        assert program.call("Membership.Receive", member).value == dumps("first")
+        sender.begin("Group.Send", name, id=dumps("member"), message=dumps("second"))
+        program.move(member, receives=receives)
+        assert program.call("Membership.Receive", member).value == dumps("first" if receives else "second")
+
+
+def test_a_session_that_an_operator_has_ended_under_an_earlier_id_stays_ended(program, other):
+    grant = program.call("Lock.Acquire", name := next(NAMES))
+    (group,) = [one["group"] for one in other.admin("primitive-info", name)["partitions"]]
+    sessions = other.admin("sessions", group, other.lock(name).holder().session - 1)["sessions"]
+    program.move(grant)
+    assert program.until(grant)
+    assert other.admin("session-end", sessions[0]["id"])
+    program.move(grant)
+    assert program.until(grant) == 0
+    assert other.lock(name).holder().token == grant.token, "the earlier promise still holds"
+
+
+def test_the_ticket_of_another_session_gives_nothing(program, cluster, other):
+    grant = program.call("Lock.Acquire", name := next(NAMES))
+    stranger = Program(cluster.nodes, program.stack)
+    stranger.move(grant)
+    assert stranger.until(grant) == 0
+    assert stranger.call("Grant.Release", grant) is False
+    assert other.lock(name).holder().token == grant.token
+
+
+@pytest.mark.parametrize(
+    ("fields", "text"),
+    [
+        ({"secret": b"short"}, "16 to 64 bytes, not 5"),
+        ({"generation": 1}, "16 to 64 bytes, not 0"),
+        ({"secret": bytes(16), "generation": -1}, "not -1"),
+        ({"secret": bytes(16), "generation": 1, "claims": [{"held": 1, "ticket": b"x"}]}, "no valid ticket"),
+        ({"secret": bytes(16), "generation": 1, "claims": [{"held": 1 << 32}]}, "no earlier generation"),
+    ],
+)
+def test_a_bad_takeover_is_refused_with_its_reason(cluster, fields, text):
+    with Api(cluster.nodes[0].grpc_address, secret="") as api, pytest.raises(Failed, match=text):
+        api.open(**fields)
+
+
+def test_claims_may_fill_several_messages(program, cluster):
+    grants = [program.call("Lock.Acquire", next(NAMES)) for _ in range(2)]
+    first, second = [[{"held": one.held, "ticket": one.ticket}] for one in grants]
+    with Api(cluster.nodes[1].grpc_address, secret="") as program.api:
+        pings = program.api.pings = Stream(program.api, "Session.Open")
+        pings.send(secret=program.secret, generation=1, claims=first, has_more_claims=True).send(
+            claims=second
+        )
+        assert next(pings).is_movable
+        assert all(map(program.until, grants))
+
+
+def test_a_node_that_stops_answers_or_returns_every_call():
+    with quorate.testing.cluster(groups=1, grpc=True) as cluster, ExitStack() as stack:
+        program = Program(cluster.nodes, stack)
+        grant, other = program.call("Lock.Acquire", "lock"), stack.enter_context(cluster.blocking_client())
+        batch = Stream(program.api, "Session.Batch")
+        batch.send(session=program.api.session, calls=[packed("Queue.Take", 1, target={"name": "mail"})])
+        wait_until(lambda: other.queue("mail").waiting())
+        stopping = cluster.nodes[0].stop()
+        assert next(program.api.pings).is_leaving
+        batch.send(True, calls=[packed("Counter.Add", 2, target={"name": "sum"}, n=1)])
+        assert {one.id: one.repeat for some in batch for one in some.results} == {1: True, 2: True}
+        assert (other.queue("mail").waiting(), other.counter("sum").get()) == (0, 0)
+        program.move(grant).socket.close()
+        stopping.wait()
+        assert program.until(grant) > clock()
