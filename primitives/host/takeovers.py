@@ -55,6 +55,7 @@ from quorate.primitives.wire.takeovers import (
 )
 from quorate.primitives.wire.transaction_records import PartKind, decode_parts
 
+SUPERSEDED: Final = b"another node has taken the session over"
 FOUND_BYTES_MAX: Final = REQUEST_BYTES_MAX
 """The size of an answer. A session that has more in one group is closed instead, and expires."""
 
@@ -98,7 +99,7 @@ class Takeovers:
         self._closed: Final = closed
 
     def apply(self, record: TakeOver) -> bytes:
-        """Applies a TAKE_OVER, and returns its encoded answer. SESSION_LOST: a later generation has the
+        """Applies a TAKE_OVER, and returns its encoded answer. DENIED: a later generation has the
         session. CONDITION: the previous node is fenced, but the rows are not settled, so ask again."""
         session_id, revision = record.session_id, self._context.revision
         if self._context.level < LEVEL_OF_TAKEOVERS:
@@ -106,7 +107,7 @@ class Takeovers:
         if not family_of(session_id):
             return encode_answer(Code.BAD_REQUEST, revision)
         if self.fence(session_id) != session_id:
-            return encode_answer(Code.SESSION_LOST, revision)
+            return encode_answer(Code.DENIED, revision, SUPERSEDED)
         sessions = [one for one in self._sessions.of_family(session_id) if not one.closing]
         if any(self._slots.freezing(one) or self._may_get_grant(one) for one in sessions):
             return encode_answer(Code.CONDITION, revision)

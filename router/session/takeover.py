@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.errors import Code
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, PrimitiveId, SlotId
 from quorate.primitives.wire.records import Answer, SessionOp, TakeOver, Type, encode_take_over
@@ -46,7 +46,7 @@ class Adopted(NamedTuple):
 class Takeover:
     """The takeover of one session, in all groups."""
 
-    __slots__ = ("_claimed", "_context", "_is_superseded", "_strays", "_versions", "adopted", "waiting")
+    __slots__ = ("_claimed", "_context", "_refusal", "_strays", "_versions", "adopted", "waiting")
 
     def __init__(self, context: SessionContext, claimed: Collection[GrantKey]) -> None:
         self._context: Final = context
@@ -54,16 +54,16 @@ class Takeover:
         self._strays: Final[set[int]] = set()
         self._versions: Final[dict[int, int]] = {}
         """By group: the version of the shard map when its request was made."""
-        self._is_superseded = False
-        """Whether a later generation has taken the session."""
+        self._refusal: Answer | None = None
+        """The answer which says that a later generation has taken the session."""
         self.adopted: Final[dict[GrantKey, Adopted]] = {}
         self.waiting: Final = CallQueue()
         """The calls whose groups have not answered yet."""
 
     def holds_back(self, group: GroupSession, call: Call) -> bool:
         """Returns whether ``call`` must wait for its group's answer, and keeps it if so."""
-        if self._is_superseded:
-            self._context.finish(call, None, SessionLost("another node has taken the session over"))
+        if self._refusal is not None:
+            self._context.conclude(call, self._refusal)
         elif (group.is_fenced and call.slot not in self._strays) or group.group == SYSTEM_GROUP:
             return False
         else:
@@ -82,7 +82,7 @@ class Takeover:
             is_due = group.group != SYSTEM_GROUP and (not group.is_fenced or group.group in with_strays)
             if group.group not in shard_map.groups:
                 group.set_takeover_request(None)
-            elif is_due and group.takeover_request is None and not self._is_superseded:
+            elif is_due and group.takeover_request is None and self._refusal is None:
                 self._request(group, shard_map)
 
     def _request(self, group: GroupSession, shard_map: ShardMap) -> None:
@@ -98,8 +98,8 @@ class Takeover:
         shard_map = self._context.shard_map
         assert shard_map is not None
         group.set_takeover_request(None)
-        if answer.code == Code.SESSION_LOST:
-            self._is_superseded = True
+        if answer.code == Code.DENIED and answer.revision:
+            self._refusal = answer
             return True
         if answer.code == Code.OK and self._versions[group.group] == shard_map.version:
             found = decode_found(answer.result)

@@ -59,6 +59,16 @@ def program(cluster):
         yield Program(cluster.nodes, stack)
 
 
+def count_waiting(client, name):
+    """The waiting calls of all sessions in a primitive's group."""
+    info = client.admin("primitive-info", name)
+    return info and sum(one["waiting"] for one in list_sessions(client, info))
+
+
+def list_sessions(client, info):
+    return client.admin("sessions", info["partitions"][0]["group"], 0)["sessions"]
+
+
 def take_task(program, name):
     program.call("WorkQueue.Submit", name, value=dumps(1))
     return program.call("WorkQueue.Take", name)
@@ -148,19 +158,20 @@ def test_an_earlier_generation_never_wins(program, cluster, other):
     assert program.until(grant)
     with Api(cluster.nodes[0].grpc_address, secret="") as late:
         late.open(secret=program.secret, generation=3)
-        with pytest.raises(Failed, match="SessionLost"):
+        with pytest.raises(Failed, match="another node has taken the session over"):
             late.call("Lock.Holder", name)
     assert program.call("Grant.Check", grant) is True
 
 
 def test_calls_that_waited_at_the_previous_node_get_nothing(program, other):
-    lock, queue = other.lock(next(NAMES)), other.queue(next(NAMES))
+    both = other.together(next(NAMES))
+    lock, queue = both.lock("lock"), both.queue("queue")
     grant = lock.acquire()
-    program.api.begin("Lock.Acquire", lock.name)
-    program.api.begin("Queue.Take", queue.name)
-    wait_until(lambda: lock.waiting() == queue.waiting() == 1)
+    program.api.begin("Lock.Acquire", {"name": "lock", "together": lock.together})
+    program.api.begin("Queue.Take", {"name": "queue", "together": lock.together})
+    wait_until(lambda: count_waiting(other, f"{lock.together}\x1fqueue") == 2)
     program.move()
-    wait_until(lambda: lock.waiting() == queue.waiting() == 0)
+    wait_until(lambda: count_waiting(other, f"{lock.together}\x1fqueue") == 0)
     grant.release()
     queue.offer(1)
     assert (lock.holder(), queue.size()) == (None, 1)
@@ -169,7 +180,9 @@ def test_calls_that_waited_at_the_previous_node_get_nothing(program, other):
 def test_entries_of_the_session_last_until_the_last_node_closes_it(program, other):
     entries = other.map(next(NAMES))
     program.call("Map.Put", entries.name, key=dumps("key"), value=dumps(1), session=True)
-    program.move().close()
+    before = program.move()
+    assert program.call("Map.Get", entries.name, key=dumps("key")) == dumps(1)
+    before.close()
     program.move()
     assert program.call("Map.Get", entries.name, key=dumps("key")) == dumps(1)
     program.api.close()
@@ -191,20 +204,20 @@ def test_a_task_keeps_its_limit(program):
 def test_only_a_message_that_may_have_been_lost_comes_again(program, other, receives):
     member = program.call("Group.Join", name := next(NAMES), id=dumps("member"))
     with Api(program.nodes[2].grpc_address, secret="") as sender:
-        sender.begin("Group.Send", name, id=dumps("member"), message=dumps("first"))
+        sender.begin("Group.Send", name, id=dumps("member"), value=dumps("first"))
         assert program.call("Membership.Receive", member).value == dumps("first")
-        sender.begin("Group.Send", name, id=dumps("member"), message=dumps("second"))
+        sender.begin("Group.Send", name, id=dumps("member"), value=dumps("second"))
         program.move(member, receives=receives)
         assert program.call("Membership.Receive", member).value == dumps("first" if receives else "second")
 
 
 def test_a_session_that_an_operator_has_ended_under_an_earlier_id_stays_ended(program, other):
     grant = program.call("Lock.Acquire", name := next(NAMES))
-    (group,) = [one["group"] for one in other.admin("primitive-info", name)["partitions"]]
-    sessions = other.admin("sessions", group, other.lock(name).holder().session - 1)["sessions"]
+    sessions = list_sessions(other, other.admin("primitive-info", name))
+    (first_id,) = [one["id"] for one in sessions if one["number"] == other.lock(name).holder().session]
     program.move(grant)
     assert program.until(grant)
-    assert other.admin("session-end", sessions[0]["id"])
+    assert other.admin("session-end", first_id)
     program.move(grant)
     assert program.until(grant) == 0
     assert other.lock(name).holder().token == grant.token, "the earlier promise still holds"
@@ -252,12 +265,12 @@ def test_a_node_that_stops_answers_or_returns_every_call():
         grant, other = program.call("Lock.Acquire", "lock"), stack.enter_context(cluster.blocking_client())
         batch = Stream(program.api, "Session.Batch")
         batch.send(session=program.api.session, calls=[packed("Queue.Take", 1, target={"name": "mail"})])
-        wait_until(lambda: other.queue("mail").waiting())
+        wait_until(lambda: count_waiting(other, "mail"))
         stopping = cluster.nodes[0].stop()
         assert next(program.api.pings).is_leaving
         batch.send(True, calls=[packed("Counter.Add", 2, target={"name": "sum"}, n=1)])
         assert {one.id: one.repeat for some in batch for one in some.results} == {1: True, 2: True}
-        assert (other.queue("mail").waiting(), other.counter("sum").get()) == (0, 0)
+        assert (count_waiting(other, "mail"), other.counter("sum").get()) == (0, 0)
         program.move(grant).socket.close()
         stopping.wait()
         assert program.until(grant) > clock()
