@@ -16,7 +16,7 @@ from quorate.ops.nodes import host_processes, options
 from quorate.ops.proxy import running as proxy
 from quorate.primitives import levels
 from quorate.primitives.handles import watch, watching
-from quorate.primitives.host import tables, transactions
+from quorate.primitives.host import tables, takeovers, transactions
 from quorate.primitives.replicated import line, versions
 from quorate.primitives.types.election import machine as election
 from quorate.primitives.types.etcd import handle_reading, handle_sending, handle_sorting, machine_alarms
@@ -416,6 +416,7 @@ def grpc() -> Iterator[str]:
         ("Connections to one proxy", count(proxy.CONNECTIONS_MAX)),
         ("Sessions at one proxy or node", count(service.SESSIONS_MAX)),
         ("Grants of a session", count(sessions.HOLDS_MAX)),
+        ("Their size in one group, if the session is to change nodes", size(takeovers.FOUND_BYTES_MAX)),
         ("Watches, listings and calls of one connection, outside a batch", count(service.STREAMS_MAX)),
         ("Calls in flight on a batch stream", size(batches.BYTES_MAX)),
         ("Calls in flight before a Go or Java client holds further ones back", size(in_go("weightMax"))),
