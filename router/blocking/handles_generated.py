@@ -2929,9 +2929,11 @@ class Machine(Handle):
     """
 
     def call(self, command: str, *arguments: codec.Value, timeout: float | None = None) -> Any:
-        """Runs the command with this name, and returns its result. An argument such as a dataclass, a
-        pydantic model, a ``UUID`` or a ``Decimal`` arrives in the plain form that a typed map stores, with
-        all its fields. Raises TypeError for a model that would not come back equal from that form.
+        """Runs the command with this name, and returns its result.
+
+        In Python, an argument such as a dataclass, a pydantic model, a ``UUID`` or a ``Decimal`` arrives in
+        the plain form that a typed map stores, with all its fields. Raises TypeError for a model that would
+        not come back equal from that form.
         """
         return self._call(timeout, "call", command, *arguments)
 

@@ -102,9 +102,11 @@ class Machine(WatchedHandle):
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
 
     async def call(self, command: str, *arguments: Value) -> Any:
-        """Runs the command with this name, and returns its result. An argument such as a dataclass, a
-        pydantic model, a ``UUID`` or a ``Decimal`` arrives in the plain form that a typed map stores, with
-        all its fields. Raises TypeError for a model that would not come back equal from that form."""
+        """Runs the command with this name, and returns its result.
+
+        In Python, an argument such as a dataclass, a pydantic model, a ``UUID`` or a ``Decimal`` arrives in
+        the plain form that a typed map stores, with all its fields. Raises TypeError for a model that would
+        not come back equal from that form."""
         args: list[Any] = [self._class, self._version, command]
         answer = await self._port.command(self._ref, Op.CALL, args, encode_arguments(arguments))
         return read_value(answer.result)

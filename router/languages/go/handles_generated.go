@@ -6436,9 +6436,7 @@ func (h MachineSteps[K, V]) Call(command string, arguments []V) *Step[V] {
 	return s
 }
 
-// Call runs the command with this name, and returns its result. An argument such as a dataclass, a pydantic
-// model, a UUID or a Decimal arrives in the plain form that a typed map stores, with all its fields. Fails
-// with [ErrInvalidArgument] for a model that would not come back equal from that form.
+// Call runs the command with this name, and returns its result.
 func (h Machine[K, V]) Call(ctx context.Context, command string, arguments []V) (V, error) {
 	return h.Step().Call(command, arguments).run(ctx)
 }

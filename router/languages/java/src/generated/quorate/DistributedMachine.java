@@ -31,10 +31,7 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Runs the command with this name, and returns its result. An argument such as a dataclass, a
-     * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
-     * typed map stores, with all its fields. Throws InvalidArgumentException for a model that would not
-     * come back equal from that form.
+     * Runs the command with this name, and returns its result.
      *
      * @param options <code>timeout</code>
      */
@@ -168,10 +165,7 @@ public final class DistributedMachine<K, V> {
         private Async() {}
 
         /**
-         * Runs the command with this name, and returns its result. An argument such as a dataclass, a
-         * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
-         * typed map stores, with all its fields. Throws InvalidArgumentException for a model that would not
-         * come back equal from that form.
+         * Runs the command with this name, and returns its result.
          *
          * @param options <code>timeout</code>
          */
@@ -278,10 +272,7 @@ public final class DistributedMachine<K, V> {
         private Steps() {}
 
         /**
-         * Runs the command with this name, and returns its result. An argument such as a dataclass, a
-         * pydantic model, a <code>UUID</code> or a <code>Decimal</code> arrives in the plain form that a
-         * typed map stores, with all its fields. Throws InvalidArgumentException for a model that would not
-         * come back equal from that form.
+         * Runs the command with this name, and returns its result.
          *
          * @param options <code>timeout</code>
          */
