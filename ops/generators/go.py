@@ -29,6 +29,18 @@ _BEFORE_RETURN: Final = """if h.isLost() { // A release just before the time lim
 h.noteReturn()"""
 _ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail", "complete_many"})
 """Methods that end the grants which they are given."""
+_RELEASING: Final = frozenset({"release", "resign", "leave"})
+"""Those of them that report success even if an earlier attempt has ended the grant."""
+_REPEATED_OF_GRANTS: Final = _ENDING | {"check", "extend", "receive"}
+"""Methods of grants that a client sends again after a takeover, like those that return grants."""
+_SENT_ONCE: Final = ("Barrier.enter", "Round.leave")
+"""Exceptions to that, since a second attempt would count for another round."""
+_CURSORS: Final = {
+    "Election.observe": "newStateCursor",
+    "Log.tail": "newLogCursor",
+    "Log.consume": "newLogCursor",
+}
+"""Listings that continue on a new stream, each with the function in ``cursors.go`` that knows where."""
 _OF_LEASE: Final = ("held", "until", "ticket")
 
 
@@ -291,19 +303,27 @@ class _Writer:
         fields = self._messages[method.request].fields[1:]
         has_grants = service.target == "HeldTarget" or any(one.type == "held" for one in fields)
         is_read = rules.is_read(self._schema, service, method) or method.name in rules.READING
+        place, results = f"{service.name}.{method.name}", self._messages[method.response].fields
+        holds = any(one.type in self._messages and self._messages[one.type].role == "held" for one in results)
+        repeats = (holds or (has_grants and method.name in _REPEATED_OF_GRANTS)) and place not in _SENT_ONCE
         flags = {
-            "reads": is_read or f"{service.name}.{method.name}" in rules.REPEATABLE,
+            "reads": is_read or place in rules.REPEATABLE,
             "takes": method.kind == "taking",
             "waits": method.name in rules.WAITING,
             "probes": method.name == rules.PROBE,
             "pulls": method.kind == "pulling",
             "ends": has_grants and method.name in _ENDING,
+            "holds": holds or place == "Client.transact",
+            "repeats": repeats,
+            "releases": repeats and method.name in _RELEASING,
+            "receives": place == "Membership.receive",
             "lists": method.kind == "listing",
             "byBytes": service.name in rules.BY_BYTES,
         }
         parts = [f'path: "{service.path(method)}"', *(f"{flag}: true" for flag in flags if flags[flag])]
         parts += [f"splits: {one.number}" for one in fields if one.name == method.splits]
-        parts += [f"position: {one.number}" for one in self._messages[method.response].fields[1:2]]
+        parts += [f"position: {one.number}" for one in results[1:2]]
+        parts += [f"cursor: {_CURSORS[place]}"] if place in _CURSORS else []
         parts += [f"options: {_table(_optional(fields))}"] * bool(_optional(fields))
         if added := [f'"{_option(one)}": {one.since}' for one in fields if one.since]:
             parts.append(f"since: map[string]int64{{{', '.join(added)}}}")

@@ -49,7 +49,7 @@ def test_the_client_goes_on_at_another_node():
 @pytest.mark.parametrize("module", ["router/languages/go", "examples/go", "bench/load/peers/native/quorate"])
 def test_gofmt_and_vet_find_nothing(module):
     assert not subprocess.check_output(["gofmt", "-l", "."], cwd=ROOT / module)
-    subprocess.run(["go", "vet", "-tags=methods", "./..."], cwd=ROOT / module, check=True)
+    subprocess.run(["go", "vet", "-tags=methods,moves", "./..."], cwd=ROOT / module, check=True)
 
 
 @pytest.mark.long("languages")

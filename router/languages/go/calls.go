@@ -40,9 +40,14 @@ type method struct {
 	waits                     bool // For another call, although it takes nothing.
 	probes                    bool // It fails rather than wait for a session that cannot be opened.
 	lists, byBytes            bool // The latter: its primitive tells values apart by their bytes.
+	holds                     bool // Its response may have grants.
+	repeats                   bool // It may be sent again after a takeover, although it is no read.
+	releases                  bool // It ends a grant, and says nothing about how its work went.
+	receives                  bool // It takes a membership's message.
 	splits, position          int  // The fields of a list that may be divided, and of a watch's position.
 	options                   []parameter
-	compares                  *comparison // Nil unless it looks for a value.
+	compares                  *comparison           // Nil unless it looks for a value.
+	cursor                    func(*request) cursor // Nil unless it is a listing that can continue after a break.
 
 	since map[string]int64 // The API version of each option that is newer than the method.
 }
@@ -226,6 +231,9 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 	var failed error
 	for _, p := range parts {
 		from, response, err := s.send(ctx, p.data)
+		if err == nil && s.method.holds {
+			defer from.decoding.Done()
+		}
 		if err == nil && failed == nil {
 			s.decode(from, response)
 		} else if _, isBool := any(&s.result).(*bool); isBool && err == errUnsent {
@@ -267,9 +275,11 @@ func (r *request) send(ctx context.Context, data []byte) (s *session, response [
 			}
 		}
 		if len(r.leases) == 0 {
-			if s, err = r.link.await(ctx, r.method.probes); err != nil {
+			a, err := r.link.await(ctx, r.method.probes)
+			if err != nil {
 				return nil, nil, err
 			}
+			s = a.session
 		}
 		if response, err = s.exchange(ctx, r, data); err != errUnsent || len(r.leases) > 0 {
 			return s, response, err
@@ -329,13 +339,13 @@ func (h *Client) TransactAcrossGroups(ctx context.Context, steps ...AnyStep) err
 
 func (h *Client) transact(ctx context.Context, steps []AnyStep, options ...Option) error {
 	all := newStep(&h.handle, &methodClient_Transact, options, func(f field, at *int) {
-		if _, response, err := readResult(f.fields()); *at >= len(steps) {
+		if r := readResult(f.fields()); *at >= len(steps) {
 			f.fail(failure(ErrProtocolError, RetryAmbiguous, "there are more results than steps", nil))
-		} else if err != nil {
-			steps[*at].reset(err)
+		} else if r.err != nil {
+			steps[*at].reset(r.err)
 		} else {
 			steps[*at].reset(nil)
-			steps[*at].decode(f.session, response)
+			steps[*at].decode(f.session, r.response)
 		}
 		*at++
 	})

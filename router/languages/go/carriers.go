@@ -25,21 +25,21 @@ type carrier struct {
 // carriers chooses the connection for each listing and watch of a session.
 //
 // A balancer may keep serving the pings on a connection that takes no new streams. These then get a new
-// connection, with the current TLS files. Another address is the last resort, because the session ends if
-// that address leads to another node.
+// connection, with the current TLS files. Another address is the last resort, because the session must
+// move, or end, if that address leads to another node.
 type carriers struct {
 	route *route
 
 	mu       sync.Mutex
-	current  *carrier // Nil once the session has ended.
-	address  string
+	current  *carrier // Nil once the session has left the node.
+	endpoint endpoint
 	dialedAt time.Time
 	fault    error // Why the current carrier opens no stream; nil if it does.
 	failures int
 }
 
 // acquire returns the carrier for a new stream, and keeps it open until ctx ends. It returns nil if the
-// session has ended.
+// session has left the node.
 func (c *carriers) acquire(ctx context.Context) *carrier {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,13 +65,13 @@ func (c *carriers) redial() {
 	if c.fault != nil {
 		if c.failures++; c.failures >= failuresMax {
 			all := slices.Compact(slices.Sorted(slices.Values(c.route.addresses)))
-			c.address = all[(slices.Index(all, c.address)+1)%len(all)]
+			c.endpoint = endpoint{address: all[(slices.Index(all, c.endpoint.address)+1)%len(all)]}
 		}
 	}
 	// The session's pings use another connection, so they would not show that this one has fallen silent.
 	period := max(10*time.Second, c.route.SessionTimeout)
 	checks := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: period, Timeout: period})
-	conn, err := c.route.connect(c.address, checks)
+	conn, err := c.route.connect(c.endpoint, checks)
 	c.dialedAt, c.fault = time.Now(), err
 	if err == nil { // Otherwise the files may be half renewed, and the old certificate may still work.
 		c.current.release()
@@ -91,9 +91,11 @@ func (c *carriers) report(used *carrier, fault error) {
 	}
 }
 
-func (c *carriers) close() {
+// close releases the current carrier, and that of the pings. Each stays open until its last stream ends.
+func (c *carriers) close(pings *carrier) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	pings.release()
 	c.current.release()
 	c.current = nil
 }

@@ -24,6 +24,7 @@ type child struct {
 	life  context.Context
 	said  []byte
 
+	address  string
 	isKilled bool
 }
 
@@ -73,7 +74,7 @@ func (r *route) startChild(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { c.Process.Kill() })()
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		if address, ok := strings.CutPrefix(lines.Text(), "ready: "); ok {
-			r.address = address
+			c.address = address
 			return nil
 		}
 	}

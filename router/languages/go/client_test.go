@@ -253,17 +253,22 @@ func TestOnlyAPositionThatTheProgramGaveIsBad(t *testing.T) {
 }
 
 // The service is a child, or else one of the nodes in TEST_NODES, which has their process ids by address.
-func TestAFailedServiceEndsGrantsAndWritesButNoWatch(t *testing.T) {
+// Grants end with a child, but move away from a node.
+func TestAFailedServiceEndsWritesButNoReadOrWatch(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGCONT, syscall.SIGKILL} {
 		t.Run(signal.String(), func(t *testing.T) {
-			ctx, c := connect(t, Config{SessionTimeout: 3 * time.Second})
-			pids := map[string]int{}
+			config := Config{SessionTimeout: 3 * time.Second}
+			if os.Getenv("TEST_NODES") != "" {
+				config = Config{} // The move may have to wait for an election.
+			}
+			ctx, c := connect(t, config)
+			pids, address := map[string]int{}, c.link.latest.Load().connection.endpoint.address
 			if c.link.child != nil {
-				pids[c.link.address] = c.link.child.Process.Pid
+				pids[address] = c.link.child.Process.Pid
 			} else {
 				is(t, json.Unmarshal([]byte(os.Getenv("TEST_NODES")), &pids), nil)
 			}
-			pid, ok := pids[c.link.address]
+			pid, ok := pids[address]
 			if !ok {
 				t.Fatal("the service's process is unknown")
 			}
@@ -288,7 +293,12 @@ func TestAFailedServiceEndsGrantsAndWritesButNoWatch(t *testing.T) {
 			for range cap(reads) {
 				is(t, <-reads, nil)
 			}
-			is(t, context.Cause(work), ErrSessionLost)
+			if c.link.isDirect {
+				is(t, work.Err(), nil)
+				same(t, must(grant.Release()), true)
+			} else {
+				is(t, context.Cause(work), ErrSessionLost)
+			}
 			must(value.Compute(ctx, func(old int, _ bool) (int, error) { return old + 1, nil }))
 			next := must(lock.Acquire(ctx))
 			same(t, []bool{must(grant.Release()), must(next.Release())}, []bool{false, true})
@@ -306,6 +316,5 @@ func TestAnEmptyTokenFileIsRefused(t *testing.T) {
 	file := t.TempDir() + "/token"
 	is(t, os.WriteFile(file, []byte("\n"), 0o600), nil)
 	is(t, r.parse("quorate+grpc://127.0.0.1:1?token_file="+file), nil)
-	_, _, err := r.dial(t.Context())
-	is(t, err, ErrInvalidArgument)
+	is(t, errorOf(r.headers()), ErrInvalidArgument)
 }

@@ -92,7 +92,7 @@ func (h *Client) DeleteNamespace(ctx context.Context, namespace string) (int64, 
 	return s.run(ctx)
 }
 
-var methodClient_Transact = method{path: "/quorate.v1.ClientService/Transact", takes: true, options: []parameter{{"AcrossGroups", 3, "bool"}}, since: map[string]int64{"AcrossGroups": 2}}
+var methodClient_Transact = method{path: "/quorate.v1.ClientService/Transact", takes: true, holds: true, options: []parameter{{"AcrossGroups", 3, "bool"}}, since: map[string]int64{"AcrossGroups": 2}}
 
 // Locks: several locks, acquired all or none.
 //
@@ -119,7 +119,7 @@ func (h Locks) Step() LocksSteps {
 	return LocksSteps{h.handle}
 }
 
-var methodLocks_Acquire = method{path: "/quorate.v1.LocksService/Acquire", takes: true}
+var methodLocks_Acquire = method{path: "/quorate.v1.LocksService/Acquire", takes: true, holds: true, repeats: true}
 
 // Acquire is [Locks.Acquire] as a step.
 func (h LocksSteps) Acquire() *Step[*HeldLocks] {
@@ -135,7 +135,7 @@ func (h Locks) Acquire(ctx context.Context) (*HeldLocks, error) {
 	return h.Step().Acquire().run(ctx)
 }
 
-var methodLocks_TryAcquire = method{path: "/quorate.v1.LocksService/TryAcquire", takes: true}
+var methodLocks_TryAcquire = method{path: "/quorate.v1.LocksService/TryAcquire", takes: true, holds: true, repeats: true}
 
 // TryAcquire is [Locks.TryAcquire] as a step.
 func (h LocksSteps) TryAcquire() OptionalStep[*HeldLocks] {
@@ -157,7 +157,7 @@ func (h *HeldLocks) Step() HeldLocksSteps {
 	return HeldLocksSteps{h.handle}
 }
 
-var methodHeldLocks_Release = method{path: "/quorate.v1.HeldLocksService/Release", ends: true}
+var methodHeldLocks_Release = method{path: "/quorate.v1.HeldLocksService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [HeldLocks.Release] as a step.
 func (h HeldLocksSteps) Release() *Step[bool] {
@@ -752,7 +752,7 @@ func (h KeyLock) Waiting(ctx context.Context, options ...Option) (int64, error) 
 	return h.Step().Waiting(options...).run(ctx)
 }
 
-var methodKeyLock_Acquire = method{path: "/quorate.v1.KeyLockService/Acquire", takes: true}
+var methodKeyLock_Acquire = method{path: "/quorate.v1.KeyLockService/Acquire", takes: true, holds: true, repeats: true}
 
 // Acquire is [KeyLock.Acquire] as a step.
 func (h KeyLockSteps) Acquire() *Step[*KeyGrant] {
@@ -768,7 +768,7 @@ func (h KeyLock) Acquire(ctx context.Context) (*KeyGrant, error) {
 	return h.Step().Acquire().run(ctx)
 }
 
-var methodKeyLock_TryAcquire = method{path: "/quorate.v1.KeyLockService/TryAcquire", takes: true}
+var methodKeyLock_TryAcquire = method{path: "/quorate.v1.KeyLockService/TryAcquire", takes: true, holds: true, repeats: true}
 
 // TryAcquire is [KeyLock.TryAcquire] as a step.
 func (h KeyLockSteps) TryAcquire() OptionalStep[*KeyGrant] {
@@ -790,7 +790,7 @@ func (h *KeyGrant) Step() KeyGrantSteps {
 	return KeyGrantSteps{h.handle}
 }
 
-var methodKeyGrant_Check = method{path: "/quorate.v1.KeyGrantService/Check"}
+var methodKeyGrant_Check = method{path: "/quorate.v1.KeyGrantService/Check", repeats: true}
 
 // Check is [KeyGrant.Check] as a step.
 func (h KeyGrantSteps) Check() *Step[bool] {
@@ -806,7 +806,7 @@ func (h *KeyGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
 
-var methodKeyGrant_Release = method{path: "/quorate.v1.KeyGrantService/Release", ends: true}
+var methodKeyGrant_Release = method{path: "/quorate.v1.KeyGrantService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [KeyGrant.Release] as a step.
 func (h KeyGrantSteps) Release() *Step[bool] {
@@ -1100,7 +1100,7 @@ func (h Lock) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-var methodLock_Acquire = method{path: "/quorate.v1.LockService/Acquire", takes: true}
+var methodLock_Acquire = method{path: "/quorate.v1.LockService/Acquire", takes: true, holds: true, repeats: true}
 
 // Acquire is [Lock.Acquire] as a step.
 func (h LockSteps) Acquire() *Step[*Grant] {
@@ -1116,7 +1116,7 @@ func (h Lock) Acquire(ctx context.Context) (*Grant, error) {
 	return h.Step().Acquire().run(ctx)
 }
 
-var methodLock_TryAcquire = method{path: "/quorate.v1.LockService/TryAcquire", takes: true}
+var methodLock_TryAcquire = method{path: "/quorate.v1.LockService/TryAcquire", takes: true, holds: true, repeats: true}
 
 // TryAcquire is [Lock.TryAcquire] as a step.
 func (h LockSteps) TryAcquire() OptionalStep[*Grant] {
@@ -1138,7 +1138,7 @@ func (h *Grant) Step() GrantSteps {
 	return GrantSteps{h.handle}
 }
 
-var methodGrant_Check = method{path: "/quorate.v1.GrantService/Check"}
+var methodGrant_Check = method{path: "/quorate.v1.GrantService/Check", repeats: true}
 
 // Check is [Grant.Check] as a step.
 func (h GrantSteps) Check() *Step[bool] {
@@ -1154,7 +1154,7 @@ func (h *Grant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
 
-var methodGrant_Release = method{path: "/quorate.v1.GrantService/Release", ends: true}
+var methodGrant_Release = method{path: "/quorate.v1.GrantService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [Grant.Release] as a step.
 func (h GrantSteps) Release() *Step[bool] {
@@ -1898,7 +1898,7 @@ func (h Election[V]) Step() ElectionSteps[V] {
 	return ElectionSteps[V]{h.handle}
 }
 
-var methodElection_Stand = method{path: "/quorate.v1.ElectionService/Stand", takes: true, options: []parameter{{"WithData", 2, "value"}}}
+var methodElection_Stand = method{path: "/quorate.v1.ElectionService/Stand", takes: true, holds: true, repeats: true, options: []parameter{{"WithData", 2, "value"}}}
 
 // Stand is [Election.Stand] as a step.
 func (h ElectionSteps[V]) Stand(options ...Option) *Step[*Term] {
@@ -1945,7 +1945,7 @@ func (h Election[V]) Leadership(ctx context.Context, options ...Option) (Leaders
 	return h.Step().Leadership(options...).run(ctx)
 }
 
-var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe", lists: true}
+var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe", lists: true, cursor: newStateCursor}
 
 // Observe yields the current leadership and then every change of it. Leader is absent while there is no
 // leader. Fails with what watches do. Unlike a watch, it ends if a wait for its next item is cancelled.
@@ -2075,7 +2075,7 @@ func (h *Term) Step() TermSteps {
 	return TermSteps{h.handle}
 }
 
-var methodTerm_Resign = method{path: "/quorate.v1.TermService/Resign", ends: true}
+var methodTerm_Resign = method{path: "/quorate.v1.TermService/Resign", ends: true, repeats: true, releases: true}
 
 // Resign is [Term.Resign] as a step.
 func (h TermSteps) Resign() *Step[bool] {
@@ -2088,7 +2088,7 @@ func (h *Term) Resign(ctx context.Context) (bool, error) {
 	return h.Step().Resign().run(ctx)
 }
 
-var methodTerm_Check = method{path: "/quorate.v1.TermService/Check"}
+var methodTerm_Check = method{path: "/quorate.v1.TermService/Check", repeats: true}
 
 // Check is [Term.Check] as a step.
 func (h TermSteps) Check() *Step[bool] {
@@ -2104,7 +2104,7 @@ func (h *Term) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
 
-var methodTerm_Release = method{path: "/quorate.v1.TermService/Release", ends: true}
+var methodTerm_Release = method{path: "/quorate.v1.TermService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [Term.Release] as a step.
 func (h TermSteps) Release() *Step[bool] {
@@ -2460,7 +2460,7 @@ func (h WorkQueue[V]) SubmitMany(ctx context.Context, values []V, options ...Opt
 	return h.Step().SubmitMany(values, options...).run(ctx)
 }
 
-var methodWorkQueue_Take = method{path: "/quorate.v1.WorkQueueService/Take", takes: true, options: []parameter{{"WithTimeLimit", 2, "seconds"}}}
+var methodWorkQueue_Take = method{path: "/quorate.v1.WorkQueueService/Take", takes: true, holds: true, repeats: true, options: []parameter{{"WithTimeLimit", 2, "seconds"}}}
 
 // Take is [WorkQueue.Take] as a step.
 func (h WorkQueueSteps[V]) Take(options ...Option) *Step[*Task[V]] {
@@ -2481,7 +2481,7 @@ func (h WorkQueue[V]) Take(ctx context.Context, options ...Option) (*Task[V], er
 	return h.Step().Take(options...).run(ctx)
 }
 
-var methodWorkQueue_TryTake = method{path: "/quorate.v1.WorkQueueService/TryTake", takes: true, options: []parameter{{"WithTimeLimit", 2, "seconds"}}}
+var methodWorkQueue_TryTake = method{path: "/quorate.v1.WorkQueueService/TryTake", takes: true, holds: true, repeats: true, options: []parameter{{"WithTimeLimit", 2, "seconds"}}}
 
 // TryTake is [WorkQueue.TryTake] as a step.
 func (h WorkQueueSteps[V]) TryTake(options ...Option) OptionalStep[*Task[V]] {
@@ -2497,7 +2497,7 @@ func (h WorkQueue[V]) TryTake(ctx context.Context, options ...Option) (*Task[V],
 	return h.Step().TryTake(options...).find(ctx)
 }
 
-var methodWorkQueue_TakeMany = method{path: "/quorate.v1.WorkQueueService/TakeMany", takes: true, options: []parameter{{"WithTimeLimit", 3, "seconds"}}}
+var methodWorkQueue_TakeMany = method{path: "/quorate.v1.WorkQueueService/TakeMany", takes: true, holds: true, repeats: true, options: []parameter{{"WithTimeLimit", 3, "seconds"}}}
 
 // TakeMany is [WorkQueue.TakeMany] as a step.
 func (h WorkQueueSteps[V]) TakeMany(n int64, options ...Option) *Step[[]*Task[V]] {
@@ -2514,7 +2514,7 @@ func (h WorkQueue[V]) TakeMany(ctx context.Context, n int64, options ...Option) 
 	return h.Step().TakeMany(n, options...).run(ctx)
 }
 
-var methodWorkQueue_CompleteMany = method{path: "/quorate.v1.WorkQueueService/CompleteMany", ends: true, splits: 2}
+var methodWorkQueue_CompleteMany = method{path: "/quorate.v1.WorkQueueService/CompleteMany", ends: true, repeats: true, splits: 2}
 
 // CompleteMany is [WorkQueue.CompleteMany] as a step.
 func (h WorkQueueSteps[V]) CompleteMany(tasks []*Task[V]) *Step[[]bool] {
@@ -2765,7 +2765,7 @@ func (h *Task[V]) Step() TaskSteps[V] {
 	return TaskSteps[V]{h.handle}
 }
 
-var methodTask_Complete = method{path: "/quorate.v1.TaskService/Complete", ends: true}
+var methodTask_Complete = method{path: "/quorate.v1.TaskService/Complete", ends: true, repeats: true}
 
 // Complete is [Task.Complete] as a step.
 func (h TaskSteps[V]) Complete() *Step[bool] {
@@ -2778,7 +2778,7 @@ func (h *Task[V]) Complete(ctx context.Context) (bool, error) {
 	return h.Step().Complete().run(ctx)
 }
 
-var methodTask_Fail = method{path: "/quorate.v1.TaskService/Fail", ends: true, options: []parameter{{"WithRetryIn", 2, "seconds"}, {"WithError", 3, "note"}}}
+var methodTask_Fail = method{path: "/quorate.v1.TaskService/Fail", ends: true, repeats: true, options: []parameter{{"WithRetryIn", 2, "seconds"}, {"WithError", 3, "note"}}}
 
 // Fail is [Task.Fail] as a step.
 func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
@@ -2797,7 +2797,7 @@ func (h *Task[V]) Fail(ctx context.Context, options ...Option) (bool, error) {
 	return h.Step().Fail(options...).run(ctx)
 }
 
-var methodTask_Extend = method{path: "/quorate.v1.TaskService/Extend"}
+var methodTask_Extend = method{path: "/quorate.v1.TaskService/Extend", repeats: true}
 
 // Extend is [Task.Extend] as a step.
 func (h TaskSteps[V]) Extend(limit time.Duration) *Step[bool] {
@@ -2813,7 +2813,7 @@ func (h *Task[V]) Extend(ctx context.Context, limit time.Duration) (bool, error)
 	return h.Step().Extend(limit).run(ctx)
 }
 
-var methodTask_Release = method{path: "/quorate.v1.TaskService/Release", ends: true}
+var methodTask_Release = method{path: "/quorate.v1.TaskService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [Task.Release] as a step.
 func (h TaskSteps[V]) Release() *Step[bool] {
@@ -2864,7 +2864,7 @@ func (h Semaphore) Step() SemaphoreSteps {
 	return SemaphoreSteps{h.handle}
 }
 
-var methodSemaphore_Acquire = method{path: "/quorate.v1.SemaphoreService/Acquire", takes: true, options: []parameter{{"WithPermits", 2, "int"}}}
+var methodSemaphore_Acquire = method{path: "/quorate.v1.SemaphoreService/Acquire", takes: true, holds: true, repeats: true, options: []parameter{{"WithPermits", 2, "int"}}}
 
 // Acquire is [Semaphore.Acquire] as a step.
 func (h SemaphoreSteps) Acquire(options ...Option) *Step[*Permit] {
@@ -2883,7 +2883,7 @@ func (h Semaphore) Acquire(ctx context.Context, options ...Option) (*Permit, err
 	return h.Step().Acquire(options...).run(ctx)
 }
 
-var methodSemaphore_TryAcquire = method{path: "/quorate.v1.SemaphoreService/TryAcquire", takes: true, options: []parameter{{"WithPermits", 2, "int"}}}
+var methodSemaphore_TryAcquire = method{path: "/quorate.v1.SemaphoreService/TryAcquire", takes: true, holds: true, repeats: true, options: []parameter{{"WithPermits", 2, "int"}}}
 
 // TryAcquire is [Semaphore.TryAcquire] as a step.
 func (h SemaphoreSteps) TryAcquire(options ...Option) OptionalStep[*Permit] {
@@ -3023,7 +3023,7 @@ func (h *Permit) Step() PermitSteps {
 	return PermitSteps{h.handle}
 }
 
-var methodPermit_Check = method{path: "/quorate.v1.PermitService/Check"}
+var methodPermit_Check = method{path: "/quorate.v1.PermitService/Check", repeats: true}
 
 // Check is [Permit.Check] as a step.
 func (h PermitSteps) Check() *Step[bool] {
@@ -3039,7 +3039,7 @@ func (h *Permit) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
 
-var methodPermit_Release = method{path: "/quorate.v1.PermitService/Release", ends: true}
+var methodPermit_Release = method{path: "/quorate.v1.PermitService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [Permit.Release] as a step.
 func (h PermitSteps) Release() *Step[bool] {
@@ -3154,7 +3154,7 @@ func (h ReadLock) Step() ReadLockSteps {
 	return ReadLockSteps{h.handle}
 }
 
-var methodReadLock_Acquire = method{path: "/quorate.v1.ReadLockService/Acquire", takes: true}
+var methodReadLock_Acquire = method{path: "/quorate.v1.ReadLockService/Acquire", takes: true, holds: true, repeats: true}
 
 // Acquire is [ReadLock.Acquire] as a step.
 func (h ReadLockSteps) Acquire() *Step[*ReadGrant] {
@@ -3170,7 +3170,7 @@ func (h ReadLock) Acquire(ctx context.Context) (*ReadGrant, error) {
 	return h.Step().Acquire().run(ctx)
 }
 
-var methodReadLock_TryAcquire = method{path: "/quorate.v1.ReadLockService/TryAcquire", takes: true}
+var methodReadLock_TryAcquire = method{path: "/quorate.v1.ReadLockService/TryAcquire", takes: true, holds: true, repeats: true}
 
 // TryAcquire is [ReadLock.TryAcquire] as a step.
 func (h ReadLockSteps) TryAcquire() OptionalStep[*ReadGrant] {
@@ -3192,7 +3192,7 @@ func (h *ReadGrant) Step() ReadGrantSteps {
 	return ReadGrantSteps{h.handle}
 }
 
-var methodReadGrant_Check = method{path: "/quorate.v1.ReadGrantService/Check"}
+var methodReadGrant_Check = method{path: "/quorate.v1.ReadGrantService/Check", repeats: true}
 
 // Check is [ReadGrant.Check] as a step.
 func (h ReadGrantSteps) Check() *Step[bool] {
@@ -3208,7 +3208,7 @@ func (h *ReadGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
 
-var methodReadGrant_Release = method{path: "/quorate.v1.ReadGrantService/Release", ends: true}
+var methodReadGrant_Release = method{path: "/quorate.v1.ReadGrantService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [ReadGrant.Release] as a step.
 func (h ReadGrantSteps) Release() *Step[bool] {
@@ -3245,7 +3245,7 @@ func (h WriteLock) Step() WriteLockSteps {
 	return WriteLockSteps{h.handle}
 }
 
-var methodWriteLock_Acquire = method{path: "/quorate.v1.WriteLockService/Acquire", takes: true}
+var methodWriteLock_Acquire = method{path: "/quorate.v1.WriteLockService/Acquire", takes: true, holds: true, repeats: true}
 
 // Acquire is [WriteLock.Acquire] as a step.
 func (h WriteLockSteps) Acquire() *Step[*WriteGrant] {
@@ -3261,7 +3261,7 @@ func (h WriteLock) Acquire(ctx context.Context) (*WriteGrant, error) {
 	return h.Step().Acquire().run(ctx)
 }
 
-var methodWriteLock_TryAcquire = method{path: "/quorate.v1.WriteLockService/TryAcquire", takes: true}
+var methodWriteLock_TryAcquire = method{path: "/quorate.v1.WriteLockService/TryAcquire", takes: true, holds: true, repeats: true}
 
 // TryAcquire is [WriteLock.TryAcquire] as a step.
 func (h WriteLockSteps) TryAcquire() OptionalStep[*WriteGrant] {
@@ -3300,7 +3300,7 @@ func (h *WriteGrant) Downgrade(ctx context.Context) (bool, error) {
 	return h.Step().Downgrade().run(ctx)
 }
 
-var methodWriteGrant_Check = method{path: "/quorate.v1.WriteGrantService/Check"}
+var methodWriteGrant_Check = method{path: "/quorate.v1.WriteGrantService/Check", repeats: true}
 
 // Check is [WriteGrant.Check] as a step.
 func (h WriteGrantSteps) Check() *Step[bool] {
@@ -3316,7 +3316,7 @@ func (h *WriteGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
 
-var methodWriteGrant_Release = method{path: "/quorate.v1.WriteGrantService/Release", ends: true}
+var methodWriteGrant_Release = method{path: "/quorate.v1.WriteGrantService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [WriteGrant.Release] as a step.
 func (h WriteGrantSteps) Release() *Step[bool] {
@@ -4075,7 +4075,7 @@ func (h Group[K, V]) Step() GroupSteps[K, V] {
 	return GroupSteps[K, V]{h.handle}
 }
 
-var methodGroup_Join = method{path: "/quorate.v1.GroupService/Join", takes: true, options: []parameter{{"WithMetadata", 3, "value"}, {"WithGrace", 4, "seconds"}}}
+var methodGroup_Join = method{path: "/quorate.v1.GroupService/Join", takes: true, holds: true, repeats: true, options: []parameter{{"WithMetadata", 3, "value"}, {"WithGrace", 4, "seconds"}}}
 
 // Join is [Group.Join] as a step.
 func (h GroupSteps[K, V]) Join(id K, options ...Option) *Step[*Membership[K, V]] {
@@ -4101,7 +4101,7 @@ func (h Group[K, V]) Join(ctx context.Context, id K, options ...Option) (*Member
 	return h.Step().Join(id, options...).run(ctx)
 }
 
-var methodGroup_TryJoin = method{path: "/quorate.v1.GroupService/TryJoin", takes: true, options: []parameter{{"WithMetadata", 3, "value"}, {"WithGrace", 4, "seconds"}}}
+var methodGroup_TryJoin = method{path: "/quorate.v1.GroupService/TryJoin", takes: true, holds: true, repeats: true, options: []parameter{{"WithMetadata", 3, "value"}, {"WithGrace", 4, "seconds"}}}
 
 // TryJoin is [Group.TryJoin] as a step.
 func (h GroupSteps[K, V]) TryJoin(id K, options ...Option) OptionalStep[*Membership[K, V]] {
@@ -4273,7 +4273,7 @@ func (h *Membership[K, V]) Step() MembershipSteps[K, V] {
 	return MembershipSteps[K, V]{h.handle}
 }
 
-var methodMembership_Leave = method{path: "/quorate.v1.MembershipService/Leave", ends: true}
+var methodMembership_Leave = method{path: "/quorate.v1.MembershipService/Leave", ends: true, repeats: true, releases: true}
 
 // Leave is [Membership.Leave] as a step.
 func (h MembershipSteps[K, V]) Leave() *Step[bool] {
@@ -4302,7 +4302,7 @@ func (h *Membership[K, V]) Update(ctx context.Context, metadata V) error {
 	return h.Step().Update(metadata).do(ctx)
 }
 
-var methodMembership_Receive = method{path: "/quorate.v1.MembershipService/Receive", takes: true}
+var methodMembership_Receive = method{path: "/quorate.v1.MembershipService/Receive", takes: true, repeats: true, receives: true}
 
 // Receive is [Membership.Receive] as a step.
 func (h MembershipSteps[K, V]) Receive() *Step[Message[V]] {
@@ -4336,7 +4336,7 @@ func (h *Membership[K, V]) Acknowledge(ctx context.Context, message int64, optio
 	return h.Step().Acknowledge(message, options...).run(ctx)
 }
 
-var methodMembership_Release = method{path: "/quorate.v1.MembershipService/Release", ends: true}
+var methodMembership_Release = method{path: "/quorate.v1.MembershipService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [Membership.Release] as a step.
 func (h MembershipSteps[K, V]) Release() *Step[bool] {
@@ -5120,7 +5120,7 @@ func (h SortedMapKeyLock) Waiting(ctx context.Context, options ...Option) (int64
 	return h.Step().Waiting(options...).run(ctx)
 }
 
-var methodSortedMapKeyLock_Acquire = method{path: "/quorate.v1.SortedMapKeyLockService/Acquire", takes: true}
+var methodSortedMapKeyLock_Acquire = method{path: "/quorate.v1.SortedMapKeyLockService/Acquire", takes: true, holds: true, repeats: true}
 
 // Acquire is [SortedMapKeyLock.Acquire] as a step.
 func (h SortedMapKeyLockSteps) Acquire() *Step[*KeyGrant] {
@@ -5136,7 +5136,7 @@ func (h SortedMapKeyLock) Acquire(ctx context.Context) (*KeyGrant, error) {
 	return h.Step().Acquire().run(ctx)
 }
 
-var methodSortedMapKeyLock_TryAcquire = method{path: "/quorate.v1.SortedMapKeyLockService/TryAcquire", takes: true}
+var methodSortedMapKeyLock_TryAcquire = method{path: "/quorate.v1.SortedMapKeyLockService/TryAcquire", takes: true, holds: true, repeats: true}
 
 // TryAcquire is [SortedMapKeyLock.TryAcquire] as a step.
 func (h SortedMapKeyLockSteps) TryAcquire() OptionalStep[*KeyGrant] {
@@ -5785,7 +5785,7 @@ func (h Barrier) Wait(ctx context.Context) (int64, error) {
 	return h.Step().Wait().run(ctx)
 }
 
-var methodBarrier_Enter = method{path: "/quorate.v1.BarrierService/Enter", takes: true}
+var methodBarrier_Enter = method{path: "/quorate.v1.BarrierService/Enter", takes: true, holds: true}
 
 // Enter is [Barrier.Enter] as a step.
 func (h BarrierSteps) Enter() *Step[*Round] {
@@ -5954,7 +5954,7 @@ func (h *Round) Leave(ctx context.Context) error {
 	return h.Step().Leave().do(ctx)
 }
 
-var methodRound_Release = method{path: "/quorate.v1.RoundService/Release", ends: true}
+var methodRound_Release = method{path: "/quorate.v1.RoundService/Release", ends: true, repeats: true, releases: true}
 
 // Release is [Round.Release] as a step.
 func (h RoundSteps) Release() *Step[bool] {
@@ -6175,7 +6175,7 @@ func (h Log[V]) Read(ctx context.Context, options ...Option) iter.Seq2[LogEntry[
 	return s.list(ctx)
 }
 
-var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, options: []parameter{{"WithFrom", 2, "int"}}}
+var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, cursor: newLogCursor, options: []parameter{{"WithFrom", 2, "int"}}}
 
 // Tail is like Read, and follows new entries as they are appended. Fails with [ErrEntriesMissed] if it reads
 // too slowly, [ErrCompacted] if the cluster is restored from a backup, and [ErrDeleted] if the log is
@@ -6190,7 +6190,7 @@ func (h Log[V]) Tail(ctx context.Context, options ...Option) iter.Seq2[LogEntry[
 	return s.list(ctx)
 }
 
-var methodLog_Consume = method{path: "/quorate.v1.LogService/Consume", pulls: true, options: []parameter{{"WithFrom", 3, "int"}}}
+var methodLog_Consume = method{path: "/quorate.v1.LogService/Consume", pulls: true, cursor: newLogCursor, options: []parameter{{"WithFrom", 3, "int"}}}
 
 // Consume is like Tail, from the saved position of a consumer; a new one begins at WithFrom.
 //

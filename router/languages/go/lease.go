@@ -7,7 +7,8 @@ import (
 )
 
 // Lease is the part of every grant that says whether the program may still rely on it. It ends before the
-// cluster gives the same to anyone else, and once it is lost it stays lost.
+// cluster gives the same to anyone else, and once it is lost it stays lost. It moves with its session to
+// another node.
 type Lease struct {
 	handle
 	session *session
@@ -24,6 +25,8 @@ type Lease struct {
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
 	timer     *time.Timer
+
+	missedMessages bool // A Receive has lost its result, so the next node must deliver open messages again.
 }
 
 func (s *session) hold(l *Lease) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	secure "crypto/rand"
 	"math"
-	"math/rand/v2"
 	"net"
 	"net/url"
 	"os"
@@ -20,7 +19,7 @@ import (
 
 const (
 	plaintextVariable = "QUORATE_PLAINTEXT_TOKEN"
-	affinity          = "quorate-affinity" // The header that is the same in all calls of a session.
+	affinity          = "quorate-affinity" // The header that is the same in all calls of a connection.
 )
 
 // route finds the service: nodes, a proxy that runs already, or a child.
@@ -29,9 +28,7 @@ type route struct {
 	url                string
 	query              url.Values
 	addresses          []string // None for a child.
-	address            string   // That of the latest attempt.
-	turn               int
-	isDirect, hasTLS   bool // isDirect: to nodes, without a proxy.
+	isDirect, hasTLS   bool     // isDirect: to nodes, without a proxy.
 	bearer, bearerFile string
 	child              *child
 }
@@ -60,7 +57,7 @@ func (r *route) parse(text string) (err error) {
 			}
 		}
 		r.addresses, r.bearer, r.bearerFile = strings.Split(hosts, ","), r.Token, r.query.Get("token_file")
-		if r.turn = rand.N(len(r.addresses)); r.bearer+r.bearerFile == "" {
+		if r.bearer+r.bearerFile == "" {
 			r.bearer, r.bearerFile = os.Getenv("QUORATE_TOKEN"), os.Getenv("QUORATE_TOKEN_FILE")
 		}
 	case scheme != "quorate" && scheme != "quorates" && (text != "" || proxy == ""):
@@ -91,46 +88,58 @@ var escape = regexp.MustCompile("%[[:xdigit:]]{2}")
 
 func isSocket(address string) bool { return strings.HasPrefix(address, "unix:") }
 
-// dial returns a connection to the next address, and a context with the credentials for its calls.
-func (r *route) dial(ctx context.Context) (_ *grpc.ClientConn, _ context.Context, err error) {
-	if r.turn++; len(r.addresses) > 0 {
-		r.address = r.addresses[r.turn%len(r.addresses)]
+// endpoints returns the places to try in one round. It starts a child if none runs.
+func (r *route) endpoints(ctx context.Context, failed endpoint) ([]endpoint, error) {
+	if r.isDirect {
+		return r.resolve(ctx, failed), nil
+	} else if len(r.addresses) > 0 {
+		return []endpoint{{address: r.addresses[0]}}, nil
 	} else if r.child == nil || r.child.isKilled || r.child.life.Err() != nil {
 		if err := r.startChild(ctx); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	calls := metadata.AppendToOutgoingContext(context.Background(), affinity, secure.Text())
+	return []endpoint{{address: r.child.address}}, nil
+}
+
+// headers reads the token, and returns the headers for all calls of a new connection.
+func (r *route) headers() (_ metadata.MD, err error) {
+	headers := metadata.Pairs(affinity, secure.Text())
 	bearer := []byte(r.bearer)
 	if r.bearer == "" && r.bearerFile != "" {
 		bearer, err = readFile(r.bearerFile)
 		if err == nil && r.isDirect && strings.TrimSpace(string(bearer)) == "" {
 			// Without a token, the client would act as the user of its certificate.
-			return nil, nil, invalid("%s is empty: `quorate token create` makes a token", r.bearerFile)
+			return nil, invalid("%s is empty: `quorate token create` makes a token", r.bearerFile)
 		}
 	}
 	if err != nil {
-		return nil, nil, unreadableCredentials(err)
+		return nil, unreadableCredentials(err)
 	}
 	if text := strings.TrimSpace(string(bearer)); text != "" {
-		calls = metadata.AppendToOutgoingContext(calls, "authorization", "Bearer "+text)
+		headers.Set("authorization", "Bearer "+text)
 	}
-	conn, err := r.connect(r.address)
-	return conn, calls, err
+	return headers, nil
 }
 
 func unreadableCredentials(cause error) *Error {
 	return failure(ErrInvalidArgument, RetryNever, "the credentials cannot be read", cause)
 }
 
-// connect reads the TLS files and returns a connection to that address. Any goroutine may call it.
-func (r *route) connect(target string, options ...grpc.DialOption) (_ *grpc.ClientConn, err error) {
+// connect reads the TLS files and returns a connection to that endpoint. Any goroutine may call it.
+func (r *route) connect(to endpoint, options ...grpc.DialOption) (_ *grpc.ClientConn, err error) {
 	transport := insecure.NewCredentials()
 	if r.hasTLS {
 		if transport, err = r.readTLS(); err != nil {
 			return nil, unreadableCredentials(err)
 		}
 	}
+	if to.resolved != "" {
+		options = append(options, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", to.resolved)
+		}))
+	}
+	target := to.address
 	if !isSocket(target) {
 		target = "passthrough:///" + target
 	}

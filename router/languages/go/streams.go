@@ -17,7 +17,9 @@ type feed struct {
 	ctx       context.Context
 	arguments []byte // The request that continues it without a gap or a repetition; nil if there is none.
 	after     Position
+	cursor    cursor // Nil for watches, and for listings that cannot continue.
 	session   *session
+	via       *connection
 	stream    grpc.ClientStream
 	stop      func()
 	opening   *carrier // The stream's carrier, until its first response or error.
@@ -25,7 +27,11 @@ type feed struct {
 }
 
 func (r *request) feed(ctx context.Context) *feed {
-	return &feed{request: r, ctx: ctx, arguments: r.data, stop: func() {}}
+	f := &feed{request: r, ctx: ctx, arguments: r.data, stop: func() {}}
+	if r.method.cursor != nil {
+		f.cursor = r.method.cursor(r)
+	}
+	return f
 }
 
 // next returns the next response, or io.EOF.
@@ -38,20 +44,17 @@ func (f *feed) next() (data []byte, err error) {
 	for delay := delayMin; f.ctx.Err() == nil; delay = backOff(f.ctx, delay) {
 		if err = nil; f.stream == nil {
 			err = f.begin()
-		} else if f.method.pulls {
-			_ = f.stream.SendMsg([]byte{}) // If that fails, receiving tells why.
 		}
 		if err == nil {
-			data, err = receive(f.stream)
-			if f.reportOpening(err); err == nil || err == io.EOF {
+			if data, err = f.receive(); err == nil || err == io.EOF {
 				return data, err
 			} else if errors.Is(err, ErrUnauthenticated) { // The next session reads the token's file again.
 				err = failure(ErrSessionLost, RetrySafe, "the session's token is no longer valid", err)
 			}
 		}
 		f.stop()
-		if f.stream = nil; isUnknownSession(err) { // Also if a balancer now sends its calls to another node.
-			f.session.cancel(err)
+		if f.stream = nil; isUnknownSession(err) && f.via != nil { // Also if a balancer now sends its calls to another node.
+			f.via.fail(err)
 		}
 		if f.link.ctx.Err() != nil {
 			return nil, errClosed
@@ -75,6 +78,21 @@ func (f *feed) next() (data []byte, err error) {
 	return nil, cancelled(f.ctx, RetrySafe)
 }
 
+// receive returns the stream's next response that the program has not had yet.
+func (f *feed) receive() ([]byte, error) {
+	for {
+		if f.method.pulls && f.opening == nil {
+			_ = f.stream.SendMsg([]byte{}) // If that fails, receiving tells why.
+		}
+		data, err := receive(f.stream)
+		if f.reportOpening(err); f.cursor == nil {
+			return data, err
+		} else if isNew, err := f.cursor.advance(f.ctx, data, err); isNew || err != nil {
+			return data, err
+		}
+	}
+}
+
 // reportOpening tells the carriers whether a new stream has reached the service. It has if the error is the
 // service's own, as in an election.
 func (f *feed) reportOpening(err error) {
@@ -84,28 +102,35 @@ func (f *feed) reportOpening(err error) {
 		if isCutOff && (f.stream == nil || len(f.stream.Trailer().Get(errorTrailer)) == 0) {
 			f.fault = err
 		}
-		f.session.carriers.report(f.opening, f.fault)
+		f.via.carriers.report(f.opening, f.fault)
 	}
 	f.opening = nil
 }
 
 func (f *feed) begin() (err error) {
-	s, refused := f.link.await(f.ctx, false)
+	if f.via = nil; f.cursor != nil {
+		arguments, err := f.cursor.resume(f.ctx)
+		if err != nil {
+			return err
+		}
+		f.arguments = arguments
+	}
+	a, refused := f.link.await(f.ctx, false)
 	if refused != nil {
 		return refused
 	}
-	f.session = s
-	ctx, cancel := context.WithCancel(s.ctx)
+	f.session, f.via = a.session, a.connection
+	ctx, cancel := context.WithCancel(f.via.feeds)
 	detach := context.AfterFunc(f.ctx, cancel)
 	f.stop = func() { detach(); cancel() }
-	if f.opening = s.carriers.acquire(ctx); f.opening == nil {
-		return failure(ErrUnavailable, RetrySafe, "the session has ended", nil)
+	if f.opening = f.via.carriers.acquire(ctx); f.opening == nil {
+		return failure(ErrUnavailable, RetrySafe, "the connection was lost", nil)
 	}
 	f.stream, err = openStream(ctx, f.opening.conn, f.method.path, func(w *writer) {
 		target := new(reader).read(f.arguments)
 		target.next()
 		w.data = slices.Clone(target.data)
-		putStr(w, firstField, s.id)
+		putStr(w, firstField, f.via.id)
 		w.enclose(firstField, 0)
 		_, rest := sift(target.rest, func(n int) bool {
 			return f.after != "" && slices.ContainsFunc(f.method.options, func(p parameter) bool {
@@ -120,9 +145,6 @@ func (f *feed) begin() (err error) {
 		f.reportOpening(err)
 	} else if !f.method.pulls {
 		_ = f.stream.CloseSend() // If that fails, receiving tells why.
-	}
-	if err == nil && !f.method.reads && f.method.position == 0 {
-		f.arguments = nil // A second tail could begin later than the first.
 	}
 	return err
 }
@@ -158,7 +180,9 @@ func (s *Step[T]) deliver(f *feed, data []byte, err error, yield func(T, error) 
 	for ; err == nil; data, err = f.next() {
 		item.reset(nil)
 		item.decode(nil, data)
-		f.arguments, f.after = nil, ""
+		if f.cursor == nil {
+			f.arguments, f.after = nil, ""
+		}
 		for p := item.outcome.read(data); isWatch && p.next(); {
 			if p.number == f.method.position {
 				f.arguments, f.after = f.data, Position(p.data)

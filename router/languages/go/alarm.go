@@ -1,0 +1,135 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	alarmStep  = 100 * time.Millisecond
+	healthTime = time.Second
+	awaitedMax = 64
+	serving    = 1 // The status of a healthy node in grpc.health.v1.
+)
+
+var errAlarm = errors.New("the node is silent or cut off, and another one serves")
+
+// alarm notices a node that is frozen or cut off, while the session's grants still have time to move.
+type alarm struct {
+	pinged  chan struct{}
+	awaited []awaitedPing // Oldest first. The session's mutex guards it.
+	better  *connection   // The node to move to. Read it only after the session has left the connection.
+}
+
+// awaitedPing has no answer yet, or only one that reports trouble.
+type awaitedPing struct {
+	sent   int64
+	waited time.Duration
+}
+
+func (a *alarm) expect(sent int64) {
+	if len(a.awaited) < awaitedMax {
+		a.awaited = append(a.awaited, awaitedPing{sent: sent})
+	}
+	wake(a.pinged)
+}
+
+func (a *alarm) answer(sent int64) {
+	a.awaited = slices.DeleteFunc(a.awaited, func(p awaitedPing) bool { return p.sent <= sent })
+}
+
+func (l *link) firstAlarmTime() time.Duration {
+	return min(max(l.SessionTimeout/5, time.Second), 2*time.Second)
+}
+
+// watchPings gives the connection up if its pings get no sound answer, but only for a node that serves.
+func (s *session) watchPings(c *connection) {
+	first, timeout := s.link.firstAlarmTime(), s.link.SessionTimeout
+	for delay := delayMin; c.ctx.Err() == nil; {
+		isYoung := time.Since(c.openedAt) < timeout
+		if !isYoung {
+			s.alarmTime = first
+		}
+		if waited, ok := s.age(c, 0); !ok {
+			delay = delayMin
+			select {
+			case <-c.alarm.pinged:
+			case <-c.ctx.Done():
+			}
+		} else if waited < s.alarmTime {
+			began := time.Now()
+			pause(c.ctx, min(alarmStep, s.alarmTime-waited))
+			s.age(c, min(time.Since(began), 2*alarmStep)) // A pause of the program does not count.
+		} else if better := s.link.findServing(c.ctx, c.endpoint); better == nil {
+			delay = backOff(c.ctx, delay)
+		} else if waited, _ := s.age(c, 0); waited < s.alarmTime {
+			better.close()
+		} else {
+			if isYoung { // A false alarm fails the writes in flight, so it must not become a habit.
+				s.alarmTime = min(2*s.alarmTime, max(first, timeout/3))
+			}
+			c.alarm.better = better
+			c.cancel(errAlarm)
+		}
+	}
+}
+
+// age adds time to the awaited pings, and returns how long the oldest has waited. It returns false if there
+// is none, or if an alarm cannot help.
+func (s *session) age(c *connection, passed time.Duration) (time.Duration, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(c.alarm.awaited) == 0 || !s.isMovable || s.ended != nil || c.isLeaving.Load() {
+		return 0, false
+	}
+	for i := range c.alarm.awaited {
+		c.alarm.awaited[i].waited += passed
+	}
+	return c.alarm.awaited[0].waited, true
+}
+
+// findServing returns a connection to the first other node that reports good health, or nil.
+func (l *link) findServing(ctx context.Context, current endpoint) (found *connection) {
+	all := l.resolve(ctx, current)
+	if len(all) > 1 { // A single address may be a balancer, which picks a node for each affinity value.
+		all = slices.DeleteFunc(all, func(e endpoint) bool { return e == current })
+	}
+	ctx, cancel := context.WithTimeout(ctx, healthTime)
+	defer cancel()
+	var checks sync.WaitGroup
+	var mu sync.Mutex
+	for _, to := range all {
+		checks.Go(func() {
+			c, err := l.dial(to)
+			if err != nil {
+				return
+			}
+			isServing := c.isServing(ctx)
+			mu.Lock()
+			defer mu.Unlock()
+			if isServing && found == nil {
+				found = c
+				cancel()
+			} else {
+				c.close()
+			}
+		})
+	}
+	checks.Wait()
+	return found
+}
+
+func (c *connection) isServing(ctx context.Context) bool {
+	check, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	var response []byte
+	if c.first.conn.Invoke(check, "/grpc.health.v1.Health/Check", []byte{}, &response) != nil {
+		return false
+	}
+	f := new(reader).read(response)
+	return f.next() && f.number == firstField && f.bits == serving
+}

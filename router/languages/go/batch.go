@@ -1,0 +1,278 @@
+package quorate
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"time"
+)
+
+// stallMax is longer than a failover. Calls are held back only while others move.
+const stallMax = 5 * time.Second
+
+// errUnsent ends a call that was not sent because its session, or its grant, is over.
+var errUnsent = failure(ErrSessionLost, RetrySafe, "the grant was released, or lost with its session", nil)
+
+func outcomeUnknown(reason string) *Error {
+	return failure(ErrOutcomeUnknown, RetryAmbiguous, "the call was sent, but "+reason, nil)
+}
+
+// call is one attempt at a request. One without a request gives up the call with its id.
+type call struct {
+	id             int64
+	request        *request
+	data, response []byte
+	weight         int // 0 until it is sent.
+	isGivenUp      bool
+	isRepeated     bool // An earlier node may have run it.
+	err            *Error
+	done           chan struct{}
+}
+
+// countStall counts ticks rather than read the clock, so that a pause of the program is no stall.
+func (s *session) countStall(period time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stalled += period; s.weight <= weightMax/2 {
+		s.stalled = 0
+	} else if s.stalled > stallMax {
+		wake(s.sendNow)
+	}
+}
+
+// exchange sends a request, and waits for its response. If the method holds, a response obliges the caller
+// to call s.decoding.Done.
+func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte, *Error) {
+	c := &call{request: r, data: data, done: make(chan struct{})}
+	s.mu.Lock()
+	if s.ended != nil || r.lease != nil && r.lease.settled && r.method.ends {
+		s.mu.Unlock()
+		return nil, errUnsent
+	}
+	if r.needs.apiVersion > s.apiVersion {
+		s.mu.Unlock()
+		return nil, r.needs.unmet()
+	}
+	r.prepare(false)
+	s.lastID++
+	c.id, s.calls[s.lastID] = s.lastID, c
+	s.enqueue(c)
+	s.mu.Unlock()
+	wake(s.sendNow)
+	if len(r.leases) > 0 && context.Cause(ctx) == ErrReleased { // As in task.Complete(task.Context()).
+		limit := s.link.SessionTimeout
+		if deadline, ok := ctx.Deadline(); ok {
+			limit = time.Until(deadline)
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.Background(), limit)
+		defer cancel()
+	}
+	select {
+	case <-c.done:
+		return c.response, c.err
+	case <-ctx.Done():
+	}
+	if !s.giveUp(c) && !r.method.takes {
+		if r.method.reads {
+			return nil, s.cancelled(ctx, RetrySafe)
+		}
+		return nil, s.cancelled(ctx, RetryAmbiguous)
+	}
+	if <-c.done; c.err != nil && c.err.Kind == ErrCancelled {
+		return nil, s.cancelled(ctx, c.err.Retry)
+	}
+	return c.response, c.err
+}
+
+// enqueue needs the mutex.
+func (s *session) enqueue(c *call) {
+	if len(c.request.leases) > 0 {
+		s.urgent = append(s.urgent, c)
+	} else {
+		s.queued = append(s.queued, c)
+	}
+}
+
+// cancelled is the error of a call that was given up, with the outage that it may have waited for.
+func (s *session) cancelled(ctx context.Context, retry Retry) *Error {
+	err := cancelled(ctx, retry)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.outage != "" {
+		err.Message += fmt.Sprintf(" (%s)", s.outage)
+	}
+	return err
+}
+
+// giveUp reports whether the call has its outcome already.
+func (s *session) giveUp(c *call) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.calls[c.id] == nil || c.request.method.ends:
+	case c.weight == 0 || s.isDetached:
+		s.abandon(c)
+	default:
+		c.isGivenUp = true
+		s.urgent = append(s.urgent, &call{id: c.id})
+		wake(s.sendNow)
+	}
+	return s.calls[c.id] == nil
+}
+
+// abandon ends a call that was given up, and that no node will answer. It needs the mutex.
+func (s *session) abandon(c *call) {
+	switch m := c.request.method; {
+	case c.weight == 0 && !c.isRepeated, m.reads, m.repeats && c.request.limit == nil:
+		s.finish(c, &Error{Kind: ErrCancelled, Retry: RetrySafe}) // A takeover releases what it has acquired.
+	case m.takes:
+		s.finish(c, outcomeUnknown("the connection was lost"))
+	default:
+		s.finish(c, &Error{Kind: ErrCancelled, Retry: RetryAmbiguous})
+	}
+}
+
+// recall makes a call count as not sent. The next connection sends it again. It needs the mutex.
+func (s *session) recall(c *call) {
+	*s.scale(c) -= c.weight
+	if c.weight = 0; c.isGivenUp {
+		s.abandon(c)
+	}
+}
+
+// scale returns the sum that a call counts in. One that waits must not hold back the call that would wake it.
+func (s *session) scale(c *call) *int {
+	if r := c.request; (r.method.takes || r.method.waits) && len(r.steps)+len(r.leases) == 0 {
+		return &s.taking
+	}
+	return &s.weight
+}
+
+// finish needs the mutex.
+func (s *session) finish(c *call, err *Error) {
+	delete(s.calls, c.id)
+	*s.scale(c) -= c.weight
+	c.request.settle(false, err)
+	c.err, c.data, c.request = err, nil, nil
+	close(c.done)
+}
+
+func (s *session) sendCalls(via *connection) {
+	for room := 0; ; {
+		select {
+		case <-s.sendNow:
+		case <-via.ctx.Done():
+			return
+		}
+		if via.isLeaving.Load() {
+			_ = via.batch.CloseSend() // If that fails, the receiver learns why.
+			return
+		}
+		runtime.Gosched() // Callers that are ready to run get into the same message.
+		w := writer{data: make([]byte, 0, room)}
+		s.mu.Lock()
+		if via.isUsable() {
+			s.urgent = s.pack(&w, s.urgent, true)
+			s.queued = s.pack(&w, s.queued, false)
+		}
+		s.mu.Unlock()
+		if room = min(len(w.data), 16<<10); room > 0 && via.batch.SendMsg(w.data) != nil {
+			return // The receiver learns why.
+		}
+	}
+}
+
+// pack writes the calls that fit into a message, and returns the others.
+func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
+	for i, c := range calls {
+		if c.request != nil && s.taking > takingMax && s.scale(c) == &s.taking {
+			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait to take, acquire or see a change", nil))
+		} else if s.calls[c.id] != nil && !urgent && s.weight > weightMax && s.stalled > stallMax {
+			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait for the cluster, which answers "+
+				"none of them; give calls a timeout, or make fewer at once", nil))
+		} else if s.calls[c.id] != nil {
+			start := len(w.data)
+			if !urgent && s.weight > weightMax {
+				return calls[i:]
+			}
+			if start+len(c.data) > requestBytesMax {
+				wake(s.sendNow)
+				return calls[i:]
+			}
+			putInt(w, callID, c.id)
+			if c.request != nil {
+				putStr(w, callMethod, c.request.method.path)
+				putBytes(w, callRequest, c.data)
+				c.weight = len(c.data) + callWeight
+				*s.scale(c) += c.weight
+			}
+			w.enclose(batchRequestCalls, start)
+		}
+		calls[i] = nil
+	}
+	return calls[:0]
+}
+
+func (s *session) receiveResults(via *connection) error {
+	data, err := receive(via.batch)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := new(reader).read(data)
+	for f.next() {
+		if f.number == batchResponseResults {
+			r := readResult(f.fields())
+			if c := s.calls[r.id]; c != nil && f.err == nil && r.repeat {
+				s.recall(c)
+				s.leave(via)
+			} else if c != nil && f.err == nil {
+				s.complete(c, r)
+			}
+		}
+	}
+	if len(s.queued) > 0 {
+		wake(s.sendNow)
+	}
+	return f.err
+}
+
+// complete ends a call with its result. It needs the mutex.
+func (s *session) complete(c *call, r result) {
+	if s.scale(c) == &s.weight && (r.err == nil || r.err.Kind != ErrCancelled) {
+		s.stalled = 0
+	}
+	if c.isRepeated && c.request.method.ends {
+		r = afterRepetition(c.request.method, r)
+	}
+	if c.response = r.response; r.err == nil && c.request.method.holds {
+		s.decoding.Add(1)
+	}
+	s.finish(c, r.err)
+}
+
+// result is the outcome of a call or of a step.
+type result struct {
+	id       int64
+	response []byte
+	err      *Error
+	repeat   bool // The node is leaving, and the call has had no effect.
+}
+
+func readResult(f field) (r result) {
+	for f.next() {
+		switch f.number {
+		case resultID:
+			r.id = int64(f.bits)
+		case resultResponse:
+			r.response = f.data
+		case resultError:
+			r.err = readError(f.fields())
+		case resultRepeat:
+			getBool(f, &r.repeat)
+		}
+	}
+	return r
+}

@@ -1,0 +1,161 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+)
+
+const (
+	probes    = 8               // A balancer that picks one of two nodes at random passes them once in 256 times.
+	leaveTime = 3 * time.Second // For so long, a node that stops finishes calls and listings.
+)
+
+// connection links a session to one node or proxy, with a stream for pings and one for calls.
+type connection struct {
+	link     *link
+	endpoint endpoint
+	id       string // The session's id at this service.
+	openedAt time.Time
+
+	first        *carrier
+	pings, batch grpc.ClientStream
+	ctx          context.Context // Ends when the connection is given up.
+	cancel       context.CancelCauseFunc
+	isLeaving    atomic.Bool // The node stops, and takes no more calls.
+	alarm        alarm
+
+	carriers carriers
+	feeds    context.Context // Of listings and watches, which may outlast ctx.
+	endFeeds context.CancelFunc
+}
+
+// dial reads the credentials, and returns a connection that connects at its first use.
+func (l *link) dial(to endpoint) (*connection, error) {
+	headers, err := l.headers()
+	if err != nil {
+		return nil, err
+	}
+	conn, err := l.connect(to)
+	if err != nil {
+		return nil, err
+	}
+	first := &carrier{conn: conn, users: 2} // The pings are its second user.
+	c := &connection{
+		link: l, endpoint: to, first: first, alarm: alarm{pinged: make(chan struct{}, 1)},
+		carriers: carriers{route: &l.route, endpoint: to, current: first},
+	}
+	c.ctx, c.cancel = context.WithCancelCause(metadata.NewOutgoingContext(context.Background(), headers))
+	c.feeds, c.endFeeds = context.WithCancel(metadata.NewOutgoingContext(l.ctx, headers))
+	return c, nil
+}
+
+// openStream begins a gRPC call with the message that first returns once there is a connection.
+func openStream(
+	ctx context.Context, conn *grpc.ClientConn, path string, first func(*writer),
+) (grpc.ClientStream, error) {
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, path)
+	if err == nil {
+		var w writer
+		first(&w)
+		err = stream.SendMsg(w.data)
+	}
+	if err != nil && err != io.EOF { // After io.EOF, receiving tells the reason.
+		return nil, transportError(err)
+	}
+	return stream, nil
+}
+
+// open sends the session's first ping, and returns the first promise.
+func (c *connection) open(s *session) (promise, error) {
+	var messages [][]byte
+	var err error
+	c.pings, err = openStream(c.ctx, c.first.conn, "/quorate.v1.SessionService/Open", func(w *writer) {
+		messages = s.firstPing()
+		w.data = messages[0]
+	})
+	if err != nil {
+		return promise{}, err
+	}
+	for _, message := range messages[1:] {
+		_ = c.pings.SendMsg(message) // If that fails, receiving tells why.
+	}
+	first, err := c.nextPromise()
+	c.id, c.openedAt = first.session, time.Now()
+	return first, err
+}
+
+// openCalls opens the stream for calls.
+func (c *connection) openCalls() (err error) {
+	if c.batch, err = c.openBatch(); err == nil && c.link.isDirect {
+		err = c.probe()
+	}
+	return err
+}
+
+func (c *connection) openBatch() (grpc.ClientStream, error) {
+	return openStream(c.ctx, c.first.conn, "/quorate.v1.SessionService/Batch", func(w *writer) {
+		putStr(w, batchRequestSession, c.id)
+	})
+}
+
+// probe makes empty calls, to find a balancer that sends some of them to nodes without this session.
+func (c *connection) probe() (err error) {
+	var calls [probes]grpc.ClientStream
+	for i := range calls {
+		if calls[i], err = c.openBatch(); err != nil {
+			return err
+		}
+		_ = calls[i].CloseSend() // If that fails, receiving tells why.
+	}
+	for _, call := range calls {
+		if _, err = receive(call); isUnknownSession(err) {
+			e := invalid("a balancer at %s spreads the calls of a session over several nodes. Let it hash "+
+				"the header %s or balance connections, or list the nodes in the URL", c.endpoint, affinity)
+			if c.link.latest.Load() != nil { // It has worked before: its hash moves while nodes return.
+				e.Kind, e.Retry = ErrUnavailable, RetrySafe
+			}
+			return e
+		} else if err != io.EOF {
+			return err
+		}
+	}
+	return nil
+}
+
+// isUsable reports whether the connection takes new calls.
+func (c *connection) isUsable() bool { return c != nil && c.ctx.Err() == nil && !c.isLeaving.Load() }
+
+// fail gives the connection up, unless its node is leaving: the last results may still be on their way.
+func (c *connection) fail(cause error) {
+	if closes := c.link.ctx.Err() != nil; closes && cause == io.EOF || !closes && !c.isLeaving.Load() {
+		c.cancel(cause)
+	}
+}
+
+var errLeft = errors.New("the node has stopped")
+
+// leave stops sending calls to a node that stops. The node ends the batch after its last result.
+func (s *session) leave(c *connection) {
+	if !c.isLeaving.Swap(true) {
+		time.AfterFunc(min(leaveTime, s.link.SessionTimeout/3), func() { c.cancel(errLeft) })
+		wake(s.sendNow)
+	}
+}
+
+// close ends the pings and calls. A node that stops in order may finish its listings.
+func (c *connection) close() {
+	c.cancel(nil)
+	if c.isLeaving.Load() {
+		time.AfterFunc(2*leaveTime, c.endFeeds) // In case it freezes before it has ended them.
+	} else {
+		c.endFeeds()
+		c.first.conn.Close()
+	}
+	c.carriers.close(c.first)
+}

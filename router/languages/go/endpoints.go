@@ -1,0 +1,60 @@
+package quorate
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+const resolveTime = time.Second
+
+// endpoint is one place where the service may listen.
+type endpoint struct {
+	address  string // As it was configured. TLS verifies this name.
+	resolved string // One IP address of that name, with the port; empty if gRPC resolves the name.
+}
+
+func (e endpoint) String() string {
+	if e.resolved == "" {
+		return e.address
+	}
+	return e.address + " (" + e.resolved + ")"
+}
+
+// resolve returns all endpoints of a direct URL in random order, but the one that has failed comes last.
+// Any goroutine may call it.
+func (r *route) resolve(ctx context.Context, failed endpoint) []endpoint {
+	ctx, cancel := context.WithTimeout(ctx, resolveTime)
+	defer cancel()
+	addresses := slices.Compact(slices.Sorted(slices.Values(r.addresses)))
+	found := make([][]endpoint, len(addresses))
+	var lookups sync.WaitGroup
+	for i, address := range addresses {
+		lookups.Go(func() { found[i] = lookUp(ctx, address) })
+	}
+	lookups.Wait()
+	all := slices.Concat(found...)
+	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	if at := slices.Index(all, failed); at >= 0 {
+		all = append(slices.Delete(all, at, at+1), failed)
+	}
+	return all
+}
+
+// lookUp leaves a name to gRPC if it fails. That waits longer, and reports the reason.
+func lookUp(ctx context.Context, address string) (found []endpoint) {
+	host, port, err := net.SplitHostPort(address)
+	if err == nil && !isSocket(address) && net.ParseIP(host) == nil {
+		ips, _ := net.DefaultResolver.LookupHost(ctx, host)
+		for _, ip := range slices.Compact(slices.Sorted(slices.Values(ips))) {
+			found = append(found, endpoint{address, net.JoinHostPort(ip, port)})
+		}
+	}
+	if found == nil {
+		return []endpoint{{address: address}}
+	}
+	return found
+}

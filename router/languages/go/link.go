@@ -1,0 +1,189 @@
+package quorate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	delayMin  = 20 * time.Millisecond
+	delayMax  = time.Second
+	renewTime = 3 * time.Second // For so long after a connection, new credentials may still be on their way.
+	closeTime = 3 * time.Second
+	childTime = 4 * time.Second // A child that opens no session in this time is replaced.
+
+	patienceMin, patienceMax = 2 * time.Second, 10 * time.Second // For one address, and for a whole round.
+)
+
+// link is what a client and all its handles share. It opens one connection after another.
+type link struct {
+	route
+	ctx    context.Context
+	close  context.CancelFunc
+	closed chan struct{}
+	latest atomic.Pointer[attempt]
+	lostAt time.Time // When the latest connection was given up.
+	failed endpoint  // Where it led.
+
+	returns returns
+}
+
+// attempt is a connection, or why there is none.
+type attempt struct {
+	session    *session // Without a connection: the one that waits for a takeover, if any.
+	connection *connection
+	err        *Error
+	refused    bool // Calls fail, rather than wait for the next attempt.
+	replaced   chan struct{}
+}
+
+// keep serves one connection after another until the client is closed.
+func (l *link) keep() {
+	a := l.latest.Load()
+	for delay := delayMin; l.ctx.Err() == nil; {
+		var better *connection
+		if c := a.connection; c != nil {
+			if a.session.serve(c); time.Since(c.openedAt) > delayMax {
+				delay = delayMin
+			}
+			l.lostAt, l.failed, better = time.Now(), c.endpoint, c.alarm.better
+		}
+		if better != nil || delay == delayMin && a.session.awaitsTakeover() {
+			delay = min(2*delay, delayMax) // Its grants are running out, so the first attempt does not wait.
+		} else {
+			delay = backOff(l.ctx, delay)
+		}
+		a = l.attempt(l.ctx, a.session, better)
+		close(l.latest.Swap(a).replaced)
+	}
+	if a.connection != nil {
+		a.session.serve(a.connection) // It tells the service that the client is closed.
+	} else if a.session != nil {
+		a.session.end(errClosed)
+	}
+	l.child.stop()
+	close(l.closed)
+}
+
+// attempt tries each endpoint once, or only the better one that an alarm has found. It takes the previous
+// session over if that is possible, and opens a new one otherwise.
+func (l *link) attempt(ctx context.Context, previous *session, better *connection) *attempt {
+	a := &attempt{replaced: make(chan struct{})}
+	if previous.awaitsTakeover() {
+		a.session = previous
+	}
+	var reasons []error
+	if old := l.child; better != nil {
+		reasons = append(reasons, a.open(ctx, better, patienceMax/time.Duration(len(l.addresses))))
+	} else if ctx.Err() == nil {
+		all, err := l.endpoints(ctx, l.failed)
+		patience := patienceMax / time.Duration(max(1, len(all)))
+		if old != nil && old == l.child { // It has started long ago.
+			patience = childTime
+		}
+		reasons = append(reasons, err)
+		for _, to := range all {
+			c, err := l.dial(to)
+			if err == nil {
+				err = a.open(ctx, c, patience)
+			}
+			if reasons = append(reasons, err); err == nil || isRefusal(err) || ctx.Err() != nil {
+				break
+			}
+		}
+	}
+	if a.connection != nil {
+		return a
+	} else if ctx.Err() != nil {
+		a.err = cancelled(ctx, RetrySafe)
+	} else if last := reasons[len(reasons)-1]; isRefusal(last) && errors.As(last, &a.err) {
+		a.refused = time.Since(l.lostAt) > renewTime
+	} else if last != nil {
+		a.err = failure(ErrUnavailable, RetrySafe, "no session could be opened", errors.Join(reasons...))
+	}
+	if a.session != nil {
+		a.session.missRound(a.refused)
+	}
+	return a
+}
+
+func isRefusal(err error) bool {
+	return errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument)
+}
+
+// open takes the attempt's session over on that connection, or opens a new one. It closes a connection that it
+// does not keep. There is no error if the service has answered, but so late that the session is over.
+func (a *attempt) open(ctx context.Context, c *connection, patience time.Duration) error {
+	s, l, isTakeover := a.session, c.link, a.session.awaitsTakeover()
+	if patience = max(patience, patienceMin); isTakeover {
+		s.generation++
+		patience = min(patience, s.patience)
+	} else {
+		s, a.session = newSession(l), nil
+	}
+	timer := time.AfterFunc(patience, func() { c.cancel(errSilent) })
+	defer timer.Stop()
+	defer context.AfterFunc(ctx, func() { c.cancel(nil) })()
+	stop := context.AfterFunc(s.ctx, func() { c.cancel(errSilent) })
+	first, err := c.open(s)
+	if err == nil {
+		if !isTakeover {
+			patience = microseconds(first.until - clock())
+		}
+		timer.Reset(patience)
+		err = c.openCalls()
+	}
+	if stop(); err == nil {
+		if s = s.attach(c, first); s != nil {
+			a.session, a.connection = s, c
+			return nil
+		}
+	}
+	defer c.close()
+	if err == nil || !isTakeover && c.id != "" && c.ctx.Err() != nil {
+		return nil
+	}
+	l.child.kill() // It may be frozen, and it holds nothing that the program may still use.
+	return fmt.Errorf("%s: %w%s", c.endpoint, cmp.Or(context.Cause(c.ctx), err), l.hint(err))
+}
+
+// await returns an attempt whose connection takes calls. With once, it gives up when an attempt fails.
+func (l *link) await(ctx context.Context, once bool) (*attempt, *Error) {
+	for old := l.latest.Load(); l.ctx.Err() == nil; {
+		a := l.latest.Load()
+		if a.connection.isUsable() && a.session.ctx.Err() == nil {
+			return a, nil
+		} else if (a.refused || once && a.err != nil) && a != old { // The files may have changed since the old one.
+			return nil, a.err
+		}
+		select {
+		case <-a.replaced:
+		case <-l.ctx.Done():
+		case <-ctx.Done():
+			err := cancelled(ctx, RetrySafe)
+			if a.err != nil {
+				err.Message += fmt.Sprintf(" (%v)", a.err)
+			}
+			return nil, err
+		}
+	}
+	return nil, errClosed
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// backOff waits for about that delay, and returns the next.
+func backOff(ctx context.Context, delay time.Duration) time.Duration {
+	pause(ctx, delay/2+rand.N(delay/2))
+	return min(2*delay, delayMax)
+}

@@ -1,0 +1,147 @@
+package quorate
+
+import (
+	"errors"
+	"time"
+)
+
+// promise answers a ping. It says until when the program may rely on the session and on each grant.
+type promise struct {
+	session, outage, trouble  string
+	state                     State
+	apiVersion, pinged, until int64
+	held, heldUntil           []int64
+	isMovable, isLeaving      bool
+}
+
+func (c *connection) nextPromise() (p promise, err error) {
+	data, err := receive(c.pings)
+	if err != nil {
+		return p, err
+	}
+	f := new(reader).read(data)
+	for f.next() {
+		switch f.number {
+		case openResponseSession:
+			getStr(f, &p.session)
+		case openResponseOutage:
+			getStr(f, &p.outage)
+		case openResponseTrouble:
+			getStr(f, &p.trouble)
+		case openResponseState:
+			p.state = State(f.data)
+		case openResponseApiVersion:
+			getInt(f, &p.apiVersion)
+		case openResponseClock:
+			getInt(f, &p.pinged)
+		case openResponseUntil:
+			getInt(f, &p.until)
+		case openResponseHeld:
+			getPacked(getInt)(f, &p.held)
+		case openResponseHeldUntil:
+			getPacked(getInt)(f, &p.heldUntil)
+		case openResponseIsMovable:
+			getBool(f, &p.isMovable)
+		case openResponseIsLeaving:
+			getBool(f, &p.isLeaving)
+		}
+	}
+	if f.err != nil || len(p.held) != len(p.heldUntil) {
+		return p, errors.New("the service has sent a damaged promise")
+	}
+	return p, nil
+}
+
+func (s *session) receivePromise(c *connection) error {
+	p, err := c.nextPromise()
+	if err == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.accept(c, p)
+	}
+	return err
+}
+
+// accept needs the mutex.
+func (s *session) accept(c *connection, p promise) {
+	if s.ended != nil {
+		return
+	}
+	now := clock()
+	s.state, s.outage, s.apiVersion, s.until, s.isMovable = p.state, p.outage, p.apiVersion, p.until, p.isMovable
+	if s.expiry == nil {
+		s.expiry = time.AfterFunc(microseconds(p.until-now), func() { s.end(sessionLost(errSilent)) })
+	} else {
+		s.expiry.Reset(microseconds(p.until - now))
+	}
+	for i, id := range p.held {
+		if l := s.leases[id]; l != nil {
+			l.missedMessages = false // The node has confirmed the claim.
+			if p.heldUntil[i] == 0 || l.extending == 0 && p.pinged > l.extended {
+				l.setUntil(p.heldUntil[i], now)
+			}
+		}
+	}
+	if p.trouble == "" {
+		c.alarm.answer(p.pinged)
+	}
+	if p.isLeaving {
+		s.leave(c)
+	}
+}
+
+// writePing names the grants that are valid, and returns the time of the ping. It needs the mutex.
+func (s *session) writePing(w *writer) int64 {
+	now := clock()
+	for id, l := range s.leases {
+		if l.check(now); l.ended == nil {
+			putInt(w, openRequestHeld, id)
+		}
+	}
+	putInt(w, openRequestClock, now)
+	return now
+}
+
+// firstPing returns the messages that open the session, or take it over.
+func (s *session) firstPing() [][]byte {
+	var w writer
+	putSeconds(&w, openRequestTimeout, s.link.SessionTimeout)
+	putStr(&w, openRequestName, s.link.Name)
+	if s.link.Namespace != "" {
+		putStr(&w, openRequestNamespace, s.link.Namespace)
+	}
+	if s.secret != nil {
+		putBytes(&w, openRequestSecret, s.secret)
+		putInt(&w, openRequestGeneration, s.generation)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writePing(&w)
+	return s.withClaims(w)
+}
+
+func (s *session) sendPings(c *connection) {
+	period := min(time.Second, s.link.SessionTimeout/10)
+	ticker := time.NewTicker(period)
+	defer ticker.Stop()
+	for closes := false; !closes; {
+		select {
+		case <-ticker.C:
+			s.countStall(period)
+		case <-s.pingNow:
+		case <-c.ctx.Done():
+			return
+		}
+		var w writer
+		s.mu.Lock()
+		if sent := s.writePing(&w); s.isMovable {
+			c.alarm.expect(sent)
+		}
+		closes = s.ended != nil && s.link.ctx.Err() != nil
+		s.mu.Unlock()
+		putBool(&w, openRequestClose, closes)
+		if c.pings.SendMsg(w.data) != nil {
+			return // The receiver learns why.
+		}
+	}
+}
