@@ -47,6 +47,8 @@ UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
 RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
 ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail"})
 """Methods of grants after which the program no longer holds them."""
+NOT_REPEATED: Final = frozenset({"Barrier.enter", "Round.leave"})
+"""They take or end a grant, but other parties may have counted the first attempt."""
 
 NEIGHBOURS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
 """Reads that return another key than the one that they are given."""
@@ -310,10 +312,11 @@ class _Writer:
             text for one in self.services.values() if one.parent == service.name for text in self.openers(one)
         ]
         if service.target == "HeldTarget":
-            held, until, *own = self.messages[service.name].fields
+            held, until, ticket, *own = self.messages[service.name].fields
             head, first = f"{head} extends Held", "Fields in"
             state.append("private final Fields fields;")
-            setup = [f"super(in.session, {self.read(held)}, {self.read(until)});", "fields = in;", *setup]
+            lease = _join(map(self.read, (held, until, ticket)))
+            setup = [f"super(in.session, {lease});", "fields = in;", *setup]
             members += [  # They decode late, so that a task with a bad value still reaches its worker.
                 self.doc(one.doc)
                 + _block(
@@ -384,8 +387,10 @@ class _Writer:
             chain.append(".harmless()")
         if method.name in NEIGHBOURS:
             chain.append(".ofAllKeys()")
-        if method.name == "tail":
-            chain.append(f".beginsNow({next(one.number for one in fields if one.name == 'from')})")
+        if ticket := self.ticket(method):
+            chain.append(f".grants({ticket})")
+        if repeat := self.repeat(service, method):
+            chain.append(f".repeats(Request.Repeat.{repeat})")
         if found := rules.comparison(self.schema, service, method):
             level = next(one for one in self.messages[found.reader.request].fields if one.name == "read")
             lists = str(found.reader.kind == "listing").lower()
@@ -395,9 +400,32 @@ class _Writer:
             chain += [
                 f".ends(List.of({service.name}.this))" * (method.name in ENDING),
                 ".limits(limit)" * (method.name == "extend"),
+                ".receives()" * (method.name == "receive"),
                 ".falseIfLost()" * (result == "Boolean"),
             ]
         return _join(chain, "\n    ")
+
+    def number(self, message: str, field: str) -> int:
+        return next(one.number for one in self.messages[message].fields if one.name == field)
+
+    def ticket(self, method: Method) -> int:
+        """The number of the field ``ticket`` in the grants that the method returns; 0 if it returns none."""
+        for field in self.messages[method.response].fields:
+            if field.type in self.messages and self.messages[field.type].role == "held":
+                return self.number(field.type, "ticket")
+        return 0
+
+    def repeat(self, service: Service, method: Method) -> str:
+        """How a call that got no result is sent again after a takeover; empty if it is not."""
+        if f"{service.name}.{method.name}" in NOT_REPEATED:
+            return ""
+        if any(one.type == "held" for one in self.messages[method.request].fields):
+            return "UNKNOWN_IF_FALSE"
+        if service.target != "HeldTarget":
+            return "PLAIN" if self.ticket(method) else ""
+        if method.name in ENDING:
+            return "UNKNOWN_IF_FALSE" if method.name in ("complete", "fail") else "ALWAYS_TRUE"
+        return "PLAIN" if method.name in ("receive", "check", "extend") else ""
 
     def result(self, method: Method) -> tuple[str, str]:
         """Its type, and the expression that reads it."""
@@ -429,7 +457,10 @@ class _Writer:
             numbers = _join(map(str, (told, asked["position"], *starts)))
             return form(f"Watch<{result}>", f"new Watch<>({request},\n    in -> {read}, {numbers})"), "", ""
         if method.kind in ("listing", "pulling"):
-            return form(f"Cursor<{result}>", f"new Cursor<>({request},\n    in -> {read})"), "", ""
+            kind, more = "Observing" if method.name == "observe" else "Cursor", ""
+            if method.name in ("tail", "consume"):
+                kind, more = "Following", f", {self.number(method.request, 'from')}"
+            return form(f"Cursor<{result}>", f"new {kind}<>({request},\n    in -> {read}{more})"), "", ""
         step = f"step().{_name(method.name)}({_join(one.split()[-1] for one in parameters)})"
         step += ".bounded()" * (method.name in ("release", "resign"))
         return (
@@ -515,9 +546,18 @@ class _Writer:
             "STEPS": steps,
             "RESULT": self.messages["ClientServiceTransactResponse"].fields[0],
             "CONSUME_FROM": self.messages["LogServiceConsumeRequest"].fields[2],
-            "ENTRY_INDEX": self.messages["LogEntry"].fields[0],
-            "TASK_VALUE": next(one for one in self.messages["Task"].fields if one.name == "value"),
         }
+        for prefix, name, wanted in (
+            ("TASK", "Task", ("value",)),
+            ("GRANT", "Grant", ("held", "until")),
+            ("ENTRY", "LogEntry", ("index", "revision")),
+            ("INFO", "LogInfo", ("first", "next")),
+            ("INFO", "LogServiceInfoRequest", ("read",)),
+        ):
+            fields = self.messages[name].fields
+            numbers |= {f"{prefix}_{one.name}".upper(): one for one in fields if one.name in wanted}
+        log = self.services["Log"]
+        info = log.path(next(one for one in log.methods if one.name == "info"))
         for name, message in self.messages.items():
             if message.role == "session" or name == "HeldTarget":
                 prefix = re.sub(r"\B(?=[A-Z])", "_", name.removeprefix("SessionService"))
@@ -530,6 +570,7 @@ class _Writer:
         return self.doc("The numbers of the session's fields, and the codecs of other messages.") + _block(
             "final class Wire",
             "".join(f"static final int {key} = {one.number};\n" for key, one in numbers.items()),
+            f'static final String LOG_INFO = "{info}";',
             _block(
                 "static QuorateException error(String kind, String message, Retry retry)",
                 f"return switch (kind) {{\n{cases}}};",

@@ -101,11 +101,12 @@ def test_a_failed_proxy_ends_grants_but_no_watch(start, fault):
 
 
 @long
-def test_a_killed_node_with_tls_ends_grants_but_no_watch(start):
+def test_a_killed_node_with_tls_ends_no_grant_and_no_watch(start):
     port = free_port(2)
     with Dev("--tls", "--grpc", str(port)) as dev:
         files = dev.wait_for(r"ready: .*\?(\S+)")[1]
-        with start("outage", url=f"quorates+grpc://127.0.0.1:{port},127.0.0.1:{port + 1}?{files}") as process:
+        url = f"quorates+grpc://127.0.0.1:{port},127.0.0.1:{port + 1}?{files}"
+        with start("failover", url=url) as process:
             assert process.stdout.readline() == "break 0\n"
             dev.kill(next(iter(dev.pids)))
 

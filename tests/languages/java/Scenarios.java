@@ -272,7 +272,13 @@ public class Scenarios {
 
     static void connects() { client.reach(); }
 
-    static void outage() throws Exception {
+    /** The proxy fails. */
+    static void outage() { breaks(false); }
+
+    /** The node fails, and another one takes the session over. */
+    static void failover() { breaks(true); }
+
+    static void breaks(boolean moves) {
         var value = client.value("v" + UUID.randomUUID(), Long.class);
         value.set(0L);
         var watch = value.watch();
@@ -286,13 +292,14 @@ public class Scenarios {
         var result = results.async().waitFor(List.of("a"));
         var latch = client.latch("g" + UUID.randomUUID());
         var opened = latch.async().await();
-        var tail = client.log("empty log", Long.class).tail();
+        var log = client.log("t" + UUID.randomUUID(), Long.class);
+        var tail = log.tail();
         assert tail.poll(Duration.ofMillis(200)).isEmpty();
         value.set(1L);
         System.out.println("break " + ProcessHandle.current().children().mapToLong(ProcessHandle::pid).sum());
-        loss(grant).join();
+        if (!moves) loss(grant).join();
         fails(OutcomeUnknownException.class, take::join);
-        assert !grant.isValid() && !grant.release();
+        assert grant.isValid() == moves && grant.release() == moves;
         var unsent = value.async().set(2L);
         System.out.println("mend");
         unsent.join();
@@ -300,8 +307,9 @@ public class Scenarios {
         assert result.join().get("a") == 1;
         latch.countDown();
         opened.join();
-        fails(UnavailableException.class, tail::next); // A second one would have a gap.
-        assert watch.next().value() == 1 && watch.next().value() == 2 && grant.isLost();
+        log.append(7L);
+        assert tail.next().value() == 7;
+        assert watch.next().value() == 1 && watch.next().value() == 2 && grant.isLost() != moves;
         replaced.delete();
         replaced.set(1L);
         fails(CompactedException.class, outdated::next); // The program gave no position.

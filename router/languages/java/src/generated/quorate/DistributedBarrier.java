@@ -309,6 +309,7 @@ public final class DistributedBarrier {
         public Step<Round> enter(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Enter", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
+                .grants(4)
                 .step(in -> in.one(1, Wire.ofRound()));
         }
 

@@ -64,7 +64,7 @@ public final class DistributedElection<V> {
      * @param options <code>timeout</code>
      */
     public Cursor<Leadership<V>> observe(Option... options) {
-        return new Cursor<>(new Request(target, "/quorate.v1.ElectionService/Observe", Request.Mode.READ, options),
+        return new Observing<>(new Request(target, "/quorate.v1.ElectionService/Observe", Request.Mode.READ, options),
             in -> in.one(1, Wire.ofLeadership(v)));
     }
 
@@ -288,6 +288,8 @@ public final class DistributedElection<V> {
             return new Request(target, "/quorate.v1.ElectionService/Stand", Request.Mode.TAKE, options)
                 .option(2, v, "data")
                 .turn(Order.Turn.WAIT)
+                .grants(5)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofTerm()));
         }
 

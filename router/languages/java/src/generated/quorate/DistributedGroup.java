@@ -342,6 +342,8 @@ public final class DistributedGroup<K, V> {
                 .option(3, v, "metadata")
                 .option(4, Codec.SECONDS, "grace")
                 .turn(Order.Turn.WAIT)
+                .grants(5)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofMembership(k, v)));
         }
 
@@ -356,6 +358,8 @@ public final class DistributedGroup<K, V> {
                 .option(3, v, "metadata")
                 .option(4, Codec.SECONDS, "grace")
                 .turn(Order.Turn.WRITE)
+                .grants(5)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofMembership(k, v))));
         }
 

@@ -275,6 +275,8 @@ public final class DistributedLock {
         public Step<Grant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.LockService/Acquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofGrant()));
         }
 
@@ -287,6 +289,8 @@ public final class DistributedLock {
         public Step<Optional<Grant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.LockService/TryAcquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WRITE)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofGrant())));
         }
     }

@@ -106,6 +106,8 @@ public final class DistributedLocks {
         public Step<HeldLocks> acquire(Option... options) {
             return new Request(target, "/quorate.v1.LocksService/Acquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
+                .grants(5)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofHeldLocks()));
         }
 
@@ -118,6 +120,8 @@ public final class DistributedLocks {
         public Step<Optional<HeldLocks>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.LocksService/TryAcquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WRITE)
+                .grants(5)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofHeldLocks())));
         }
     }

@@ -87,10 +87,9 @@ public final class DistributedLog<V> {
      * @param options <code>from</code> (Long), <code>timeout</code>
      */
     public Cursor<LogEntry<V>> tail(Option... options) {
-        return new Cursor<>(new Request(target, "/quorate.v1.LogService/Tail", Request.Mode.READ, options)
-            .option(2, Codec.INT, "from")
-            .beginsNow(2),
-            in -> in.one(1, Wire.ofLogEntry(v)));
+        return new Following<>(new Request(target, "/quorate.v1.LogService/Tail", Request.Mode.READ, options)
+            .option(2, Codec.INT, "from"),
+            in -> in.one(1, Wire.ofLogEntry(v)), 2);
     }
 
     /**
@@ -109,10 +108,10 @@ public final class DistributedLog<V> {
      * @param options <code>from</code> (Long), <code>timeout</code>
      */
     public Cursor<LogEntry<V>> consume(String consumer, Option... options) {
-        return new Cursor<>(new Request(target, "/quorate.v1.LogService/Consume", Request.Mode.PULL, options)
+        return new Following<>(new Request(target, "/quorate.v1.LogService/Consume", Request.Mode.PULL, options)
             .put(2, Codec.STR, consumer, "consumer")
             .option(3, Codec.INT, "from"),
-            in -> in.one(1, Wire.ofLogEntry(v)));
+            in -> in.one(1, Wire.ofLogEntry(v)), 3);
     }
 
     /**

@@ -262,6 +262,8 @@ public final class DistributedSemaphore {
             return new Request(target, "/quorate.v1.SemaphoreService/Acquire", Request.Mode.TAKE, options)
                 .option(2, Codec.INT, "permits")
                 .turn(Order.Turn.WAIT)
+                .grants(5)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofPermit()));
         }
 
@@ -275,6 +277,8 @@ public final class DistributedSemaphore {
             return new Request(target, "/quorate.v1.SemaphoreService/TryAcquire", Request.Mode.TAKE, options)
                 .option(2, Codec.INT, "permits")
                 .turn(Order.Turn.WRITE)
+                .grants(5)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofPermit())));
         }
 

@@ -610,6 +610,8 @@ public final class DistributedWorkQueue<V> {
             return new Request(target, "/quorate.v1.WorkQueueService/Take", Request.Mode.TAKE, options)
                 .option(2, Codec.SECONDS, "limit")
                 .turn(Order.Turn.WAIT)
+                .grants(8)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofTask(v)));
         }
 
@@ -623,6 +625,8 @@ public final class DistributedWorkQueue<V> {
             return new Request(target, "/quorate.v1.WorkQueueService/TryTake", Request.Mode.TAKE, options)
                 .option(2, Codec.SECONDS, "limit")
                 .turn(Order.Turn.WRITE)
+                .grants(8)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofTask(v))));
         }
 
@@ -637,6 +641,8 @@ public final class DistributedWorkQueue<V> {
                 .put(2, Codec.INT, n, "n")
                 .option(3, Codec.SECONDS, "limit")
                 .turn(Order.Turn.WAIT)
+                .grants(8)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.list(1, Wire.ofTask(v)));
         }
 
@@ -652,6 +658,7 @@ public final class DistributedWorkQueue<V> {
         public Step<List<Boolean>> completeMany(Collection<? extends Held> tasks, Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/CompleteMany", Request.Mode.WRITE, options)
                 .ends(tasks).split(2, Codec.HELD, tasks)
+                .repeats(Request.Repeat.UNKNOWN_IF_FALSE)
                 .step(in -> in.list(1, Codec.BOOL));
         }
 

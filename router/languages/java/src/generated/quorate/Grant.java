@@ -11,15 +11,8 @@ public final class Grant extends Held {
     private final Fields fields;
 
     Grant(Fields in) {
-        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(4, Codec.BYTES));
         fields = in;
-    }
-
-    /**
-     * Lets another node take it over; empty without a <code>secret</code>.
-     */
-    public byte[] ticket() {
-        return fields.decode(in -> in.one(4, Codec.BYTES));
     }
 
     /**
@@ -116,6 +109,7 @@ public final class Grant extends Held {
          */
         public Step<Boolean> check(Option... options) {
             return new Request(target, "/quorate.v1.GrantService/Check", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.PLAIN)
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -129,6 +123,7 @@ public final class Grant extends Held {
          */
         public Step<Boolean> release(Option... options) {
             return new Request(target, "/quorate.v1.GrantService/Release", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Grant.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

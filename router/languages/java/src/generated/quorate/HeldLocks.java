@@ -17,15 +17,8 @@ public final class HeldLocks extends Held {
     private final Fields fields;
 
     HeldLocks(Fields in) {
-        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(5, Codec.BYTES));
         fields = in;
-    }
-
-    /**
-     * Lets another node take it over; empty without a <code>secret</code>.
-     */
-    public byte[] ticket() {
-        return fields.decode(in -> in.one(5, Codec.BYTES));
     }
 
     /**
@@ -101,6 +94,7 @@ public final class HeldLocks extends Held {
          */
         public Step<Boolean> release(Option... options) {
             return new Request(target, "/quorate.v1.HeldLocksService/Release", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(HeldLocks.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

@@ -14,17 +14,10 @@ public final class Membership<K, V> extends Held {
     private final Fields fields;
 
     Membership(Fields in, Codec<K> k, Codec<V> v) {
-        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(5, Codec.BYTES));
         fields = in;
         this.k = k;
         this.v = v;
-    }
-
-    /**
-     * Lets another node take it over; empty without a <code>secret</code>.
-     */
-    public byte[] ticket() {
-        return fields.decode(in -> in.one(5, Codec.BYTES));
     }
 
     /**
@@ -216,6 +209,7 @@ public final class Membership<K, V> extends Held {
          */
         public Step<Boolean> leave(Option... options) {
             return new Request(target, "/quorate.v1.MembershipService/Leave", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Membership.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
@@ -244,6 +238,8 @@ public final class Membership<K, V> extends Held {
          */
         public Step<Message<V>> receive(Option... options) {
             return new Request(target, "/quorate.v1.MembershipService/Receive", Request.Mode.TAKE, options)
+                .repeats(Request.Repeat.PLAIN)
+                .receives()
                 .step(in -> in.one(1, Wire.ofMessage(v)));
         }
 
@@ -270,6 +266,7 @@ public final class Membership<K, V> extends Held {
          */
         public Step<Boolean> release(Option... options) {
             return new Request(target, "/quorate.v1.MembershipService/Release", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Membership.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

@@ -11,15 +11,8 @@ public final class Permit extends Held {
     private final Fields fields;
 
     Permit(Fields in) {
-        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(5, Codec.BYTES));
         fields = in;
-    }
-
-    /**
-     * Lets another node take it over; empty without a <code>secret</code>.
-     */
-    public byte[] ticket() {
-        return fields.decode(in -> in.one(5, Codec.BYTES));
     }
 
     /**
@@ -123,6 +116,7 @@ public final class Permit extends Held {
          */
         public Step<Boolean> check(Option... options) {
             return new Request(target, "/quorate.v1.PermitService/Check", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.PLAIN)
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -136,6 +130,7 @@ public final class Permit extends Held {
          */
         public Step<Boolean> release(Option... options) {
             return new Request(target, "/quorate.v1.PermitService/Release", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Permit.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

@@ -99,6 +99,8 @@ public final class ReadLock {
         public Step<ReadGrant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.ReadLockService/Acquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofReadGrant()));
         }
 
@@ -111,6 +113,8 @@ public final class ReadLock {
         public Step<Optional<ReadGrant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.ReadLockService/TryAcquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WRITE)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofReadGrant())));
         }
     }

@@ -11,15 +11,8 @@ public final class Round extends Held {
     private final Fields fields;
 
     Round(Fields in) {
-        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(4, Codec.BYTES));
         fields = in;
-    }
-
-    /**
-     * Lets another node take it over; empty without a <code>secret</code>.
-     */
-    public byte[] ticket() {
-        return fields.decode(in -> in.one(4, Codec.BYTES));
     }
 
     /**
@@ -120,6 +113,7 @@ public final class Round extends Held {
          */
         public Step<Boolean> release(Option... options) {
             return new Request(target, "/quorate.v1.RoundService/Release", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Round.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

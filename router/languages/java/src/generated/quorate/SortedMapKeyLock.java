@@ -162,6 +162,8 @@ public final class SortedMapKeyLock {
         public Step<KeyGrant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapKeyLockService/Acquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofKeyGrant()));
         }
 
@@ -174,6 +176,8 @@ public final class SortedMapKeyLock {
         public Step<Optional<KeyGrant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapKeyLockService/TryAcquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WRITE)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyGrant())));
         }
     }

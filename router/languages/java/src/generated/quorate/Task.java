@@ -18,16 +18,9 @@ public final class Task<V> extends Held {
     private final Fields fields;
 
     Task(Fields in, Codec<V> v) {
-        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(8, Codec.BYTES));
         fields = in;
         this.v = v;
-    }
-
-    /**
-     * Lets another node take it over; empty without a <code>secret</code>.
-     */
-    public byte[] ticket() {
-        return fields.decode(in -> in.one(8, Codec.BYTES));
     }
 
     /**
@@ -197,6 +190,7 @@ public final class Task<V> extends Held {
          */
         public Step<Boolean> complete(Option... options) {
             return new Request(target, "/quorate.v1.TaskService/Complete", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.UNKNOWN_IF_FALSE)
                 .ends(List.of(Task.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
@@ -217,6 +211,7 @@ public final class Task<V> extends Held {
             return new Request(target, "/quorate.v1.TaskService/Fail", Request.Mode.WRITE, options)
                 .option(2, Codec.SECONDS, "retryIn")
                 .option(3, Codec.NOTE, "error")
+                .repeats(Request.Repeat.UNKNOWN_IF_FALSE)
                 .ends(List.of(Task.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
@@ -233,6 +228,7 @@ public final class Task<V> extends Held {
         public Step<Boolean> extend(Duration limit, Option... options) {
             return new Request(target, "/quorate.v1.TaskService/Extend", Request.Mode.WRITE, options)
                 .put(2, Codec.SECONDS, limit, "limit")
+                .repeats(Request.Repeat.PLAIN)
                 .limits(limit)
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
@@ -247,6 +243,7 @@ public final class Task<V> extends Held {
          */
         public Step<Boolean> release(Option... options) {
             return new Request(target, "/quorate.v1.TaskService/Release", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Task.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

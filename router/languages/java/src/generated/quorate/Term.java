@@ -11,15 +11,8 @@ public final class Term extends Held {
     private final Fields fields;
 
     Term(Fields in) {
-        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(5, Codec.BYTES));
         fields = in;
-    }
-
-    /**
-     * Lets another node take it over; empty without a <code>secret</code>.
-     */
-    public byte[] ticket() {
-        return fields.decode(in -> in.one(5, Codec.BYTES));
     }
 
     /**
@@ -137,6 +130,7 @@ public final class Term extends Held {
          */
         public Step<Boolean> resign(Option... options) {
             return new Request(target, "/quorate.v1.TermService/Resign", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Term.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
@@ -153,6 +147,7 @@ public final class Term extends Held {
          */
         public Step<Boolean> check(Option... options) {
             return new Request(target, "/quorate.v1.TermService/Check", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.PLAIN)
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -166,6 +161,7 @@ public final class Term extends Held {
          */
         public Step<Boolean> release(Option... options) {
             return new Request(target, "/quorate.v1.TermService/Release", Request.Mode.WRITE, options)
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Term.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));

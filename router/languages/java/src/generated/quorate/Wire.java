@@ -11,8 +11,14 @@ final class Wire {
     static final int STEPS = 2;
     static final int RESULT = 1;
     static final int CONSUME_FROM = 3;
-    static final int ENTRY_INDEX = 1;
     static final int TASK_VALUE = 7;
+    static final int GRANT_HELD = 1;
+    static final int GRANT_UNTIL = 2;
+    static final int ENTRY_INDEX = 1;
+    static final int ENTRY_REVISION = 3;
+    static final int INFO_FIRST = 1;
+    static final int INFO_NEXT = 2;
+    static final int INFO_READ = 2;
     static final int HELD_TARGET_SESSION = 1;
     static final int HELD_TARGET_HELD = 2;
     static final int ERROR_KIND = 1;
@@ -54,6 +60,8 @@ final class Wire {
     static final int BATCH_REQUEST_SESSION = 1;
     static final int BATCH_REQUEST_CALLS = 2;
     static final int BATCH_RESPONSE_RESULTS = 1;
+
+    static final String LOG_INFO = "/quorate.v1.LogService/Info";
 
     static QuorateException error(String kind, String message, Retry retry) {
         return switch (kind) {

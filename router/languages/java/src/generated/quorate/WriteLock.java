@@ -99,6 +99,8 @@ public final class WriteLock {
         public Step<WriteGrant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.WriteLockService/Acquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> in.one(1, Wire.ofWriteGrant()));
         }
 
@@ -111,6 +113,8 @@ public final class WriteLock {
         public Step<Optional<WriteGrant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.WriteLockService/TryAcquire", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WRITE)
+                .grants(4)
+                .repeats(Request.Repeat.PLAIN)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofWriteGrant())));
         }
     }

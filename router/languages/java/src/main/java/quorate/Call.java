@@ -30,8 +30,13 @@ final class Call implements Order.Entrant {
     private byte[] rewritten;
     private final Set<ByteBuffer> tried = new HashSet<>();
     Session session;
-    /** 0 unless a part is under way. */
+    /** Null once that has ended. */
+    Batch batch;
+    /** 0 unless a part is under way, or was when its batch ended. */
     long id;
+    /** Whether it ends grants, and an attempt without a result may have done so already. */
+    private boolean isInDoubt;
+    private boolean isFinished;
 
     Call(Step<?> step) {
         request = step.request;
@@ -49,18 +54,21 @@ final class Call implements Order.Entrant {
     boolean waits() { return request.waits && !isTransaction && request.session == null; }
 
     private static boolean isTooLarge(byte[] data) {
-        return data.length + OVERHEAD_BYTES > Session.MESSAGE_BYTES;
+        return data.length + OVERHEAD_BYTES > Batch.MESSAGE_BYTES;
     }
 
     private static QuorateException tooLarge() {
         return new TooLargeException("a request has at most 2 MiB", Retry.NEVER);
     }
 
+    private boolean endsGrants() { return request.session != null && !request.ended.isEmpty(); }
+
     Call start() {
         if (parts.stream().anyMatch(one -> isTooLarge(one.bytes()))) {
             outcome.complete(tooLarge());
             return this;
         }
+        if (endsGrants()) request.session.claims.endings.add(this);
         request.ended.forEach(isTransaction ? Held::suspend : Held::end);
         request.limited.forEach(Held::limit);
         link.loop.execute(() -> link.order.enter(this));
@@ -123,7 +131,12 @@ final class Call implements Order.Entrant {
                     finish(reason);
                     return;
                 }
-                session.giveUp(id);
+                if (batch != null) {
+                    batch.giveUp(id);
+                } else if (request.mode == Request.Mode.TAKE && !mayBeSent()) {
+                    finish(unknown("its node has failed")); // No takeover would tell more.
+                    return;
+                }
             }
             if (request.mode == Request.Mode.TAKE) {
                 link.unless(outcome, link.timeout, () -> conclude(unknown("it was not withdrawn in time")));
@@ -136,6 +149,18 @@ final class Call implements Order.Entrant {
 
     void answered(byte[] response, QuorateException error) {
         id = 0;
+        if (request.receiver != null && error == null) request.receiver.isReceiving = false;
+        if (request.mode == Request.Mode.TAKE && error == null && !outcome.isDone()) {
+            session.claims.arrived(request, response);
+        }
+        if (isInDoubt && error == null) {
+            if (request.repeat == Request.Repeat.ALWAYS_TRUE) {
+                response = new Fields().put(Wire.RESULT, Codec.BOOL, true).bytes();
+            } else if (hasFalse(response)) {
+                error = unknown("its node has failed, and the task is no longer held");
+            }
+            isInDoubt = false;
+        }
         responses.writeBytes(response);
         if (error instanceof CancelledException && givenUp != null && !outcome.isDone()) {
             givenUp.retry = error.retry;
@@ -151,16 +176,46 @@ final class Call implements Order.Entrant {
         }
     }
 
-    /** Its session ended while it was under way. */
-    void cutOff(QuorateException why) {
-        id = 0;
-        if (request.isHarmless && givenUp == null) link.submit(this);
-        else finish(unknown(why.getMessage()));
+    private static boolean hasFalse(byte[] response) {
+        return response.length == 0
+            || Fields.parse(response, null).list(Wire.RESULT, Codec.BOOL).contains(false);
     }
 
-    /** The session of its grants ended before it was sent. */
+    /** A node that leaves has returned it, without any effect. It keeps its place for the next node. */
+    void returned() {
+        id = 0;
+        if (givenUp != null) withdrawn();
+    }
+
+    /** Its batch has ended. */
+    void cutOff() {
+        batch = null;
+        if (id != 0 && request.receiver != null) request.receiver.isReceiving = true;
+    }
+
+    /** Whether the next node gets it, if the session moves now. */
+    boolean mayBeSent() { return id == 0 || request.isHarmless || request.repeat != Request.Repeat.NEVER; }
+
+    /** Decides about a call that was cut off. Returns true if it is to be sent again, or else ends it. */
+    boolean settle(boolean hasMoved, QuorateException why) {
+        if (isFinished) return false;
+        boolean isSafe = hasMoved ? mayBeSent() : id == 0 || request.isHarmless && givenUp == null;
+        if (id != 0 && endsGrants()) isInDoubt = true;
+        id = 0;
+        if (!isSafe) finish(unknown(why.getMessage()));
+        else if (givenUp != null) withdrawn();
+        return !isFinished;
+    }
+
+    private void withdrawn() {
+        if (!outcome.isDone()) givenUp.retry = Retry.SAFE;
+        finish(givenUp);
+    }
+
+    /** The session of its grants ended before it was sent, or sent again. */
     void orphaned() {
-        finish(request.isFalseIfLost ? null : new SessionLostException("the grant is lost", Retry.SAFE));
+        if (isInDoubt) finish(unknown("the session is lost"));
+        else finish(request.isFalseIfLost ? null : new SessionLostException("the grant is lost", Retry.SAFE));
     }
 
     private QuorateException unknown(String why) {
@@ -168,13 +223,16 @@ final class Call implements Order.Entrant {
     }
 
     void finish(QuorateException error) {
+        isFinished = true;
+        if (endsGrants()) request.session.claims.endings.remove(this);
+        if (error != null && isInDoubt) error.retry = Retry.AMBIGUOUS;
         if (error != null && part > 0 && request.mode != Request.Mode.READ) {
             error.retry = Retry.AMBIGUOUS;
             if (error instanceof QueueFullException) error.index += parts.get(part).before();
         }
         if (isTransaction) request.ended.forEach(held -> held.resume(error));
         request.limited.keySet().forEach(Held::limited);
-        if (!request.limited.isEmpty() && session != null) session.ping();
+        if (!request.limited.isEmpty() && session != null) link.ping();
         conclude(error);
     }
 

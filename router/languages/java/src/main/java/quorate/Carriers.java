@@ -10,8 +10,8 @@ import java.util.concurrent.CompletableFuture;
  * Chooses the connection that carries each listing and watch of a session. Runs on the loop.
  *
  * <p>A balancer may keep serving the pings on a connection that takes no new streams. These then get a new
- * connection, with the current TLS files. Another address is the last resort, because the session ends if
- * that address leads to another node.
+ * connection, with the current TLS files. Another address is the last resort, because the session must
+ * move or end if that address leads to another node.
  */
 final class Carriers {
     /** The minimum time between two new connections. */
@@ -19,19 +19,19 @@ final class Carriers {
     /** After this many failed connections in a row, the other addresses are tried. */
     private static final int FAILURES_MAX = 5;
 
-    private final Session session;
+    private final Attachment attachment;
     /** The open channels, except that of the pings. */
     private final List<ManagedChannel> added = new ArrayList<>();
     private Endpoints.Connection current;
-    private String address;
+    private Addresses.Address address;
     private long redialAt = Long.MIN_VALUE;
     private int failures;
     private boolean isDialing, hasFailed;
     /** Why streams cannot be opened; empty if they can. */
     String fault = "";
 
-    Carriers(Session session, Endpoints.Connection first) {
-        this.session = session;
+    Carriers(Attachment attachment, Endpoints.Connection first) {
+        this.attachment = attachment;
         current = first;
         address = first.address();
     }
@@ -40,16 +40,17 @@ final class Carriers {
     void open(Feed feed) {
         // If it is idle, gRPC would reconnect by itself, but with the old certificate.
         boolean isStale = hasFailed || current.channel().getState(false) == ConnectivityState.IDLE;
-        if (isStale && !isDialing && session.link.endpoints.isDirect && Clock.now() >= redialAt) redial();
-        if (isDialing) session.link.unbegun.add(feed);
-        else feed.open(session, current);
+        var link = attachment.link;
+        if (isStale && !isDialing && link.endpoints.isDirect && Clock.now() >= redialAt) redial();
+        if (isDialing) link.unbegun.add(feed);
+        else feed.open(attachment, current);
     }
 
     private void redial() {
-        var link = session.link;
-        if (hasFailed && ++failures >= FAILURES_MAX) address = link.endpoints.after(address);
+        var link = attachment.link;
+        if (hasFailed && ++failures >= FAILURES_MAX) address = link.addresses.after(address);
         var old = current;
-        String target = address;
+        var target = address;
         CompletableFuture.supplyAsync(() -> link.endpoints.redial(link, old, target), link.threads.chores)
             .whenCompleteAsync(this::dialed, link.loop);
         isDialing = true;
@@ -66,7 +67,7 @@ final class Carriers {
             added.add(next.channel());
         }
         closeUnused();
-        if (!session.isOver) Link.drain(session.link.unbegun, session.link::submit);
+        if (!attachment.isOver) Link.drain(attachment.link.unbegun, attachment.link::submit);
     }
 
     /**
@@ -82,9 +83,9 @@ final class Carriers {
 
     void closeUnused() {
         for (var channel : List.copyOf(added)) {
-            boolean isUsed = channel == current.channel()
-                || session.feeds.stream().anyMatch(feed -> feed.carrier.channel() == channel);
-            if (isUsed && !session.isOver) continue;
+            boolean isUsed = channel == current.channel() && !attachment.isOver
+                || attachment.feeds.stream().anyMatch(feed -> feed.carrier.channel() == channel);
+            if (isUsed) continue;
             channel.shutdownNow();
             added.remove(channel);
         }

@@ -15,6 +15,7 @@ import io.grpc.netty.shaded.io.netty.channel.epoll.EpollEventLoopGroup;
 import io.grpc.netty.shaded.io.netty.channel.nio.NioEventLoopGroup;
 import io.grpc.netty.shaded.io.netty.channel.socket.nio.NioSocketChannel;
 import io.grpc.netty.shaded.io.netty.channel.unix.DomainSocketAddress;
+import java.net.InetSocketAddress;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.TimeUnit;
@@ -51,15 +52,20 @@ final class Channels {
     }
 
     /** With a {@code keepAlive}, gRPC checks a connection that has been quiet for so long. */
-    ManagedChannel open(String address, ChannelCredentials credentials, Duration keepAlive) {
+    ManagedChannel open(Addresses.Address address, ChannelCredentials credentials, Duration keepAlive) {
         NettyChannelBuilder builder;
         if (isUnix) {
-            var socket = new DomainSocketAddress(Path.of(address.substring(UNIX.length())).toFile());
+            var socket = new DomainSocketAddress(Path.of(address.name().substring(UNIX.length())).toFile());
             builder = NettyChannelBuilder.forAddress(socket, credentials).overrideAuthority("localhost")
                 .channelType(EpollDomainSocketChannel.class, DomainSocketAddress.class)
                 .withOption(ChannelOption.SO_KEEPALIVE, null); // Netty would warn of it.
-        } else {
-            builder = NettyChannelBuilder.forTarget(address, credentials).channelType(NioSocketChannel.class);
+        } else if (address.ip() == null) {
+            builder = NettyChannelBuilder.forTarget(address.name(), credentials)
+                .channelType(NioSocketChannel.class);
+        } else { // TLS verifies the authority.
+            var socket = new InetSocketAddress(address.ip(), address.port());
+            builder = NettyChannelBuilder.forAddress(socket, credentials)
+                .overrideAuthority(address.name()).channelType(NioSocketChannel.class);
         }
         if (keepAlive != null) {
             long seconds = Math.max(10, keepAlive.toSeconds());

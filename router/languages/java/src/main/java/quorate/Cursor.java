@@ -24,6 +24,9 @@ import java.util.stream.StreamSupport;
  * you stop early. {@link Option#timeout} limits each wait. After a timeout, an interrupt or an item that does
  * not fit its type, reading can go on.
  *
+ * <p>If the node or proxy fails, {@code tail} and {@code consume} continue after their last entry, and
+ * {@code observe} with the current leadership. Other listings start again only if they have returned nothing.
+ *
  * <p>Threads may take turns at a log's consumer under a lock. Its saved position then stays before each entry
  * until the thread that got it asks again. An entry that a thread hands to another is done when the first
  * one asks.
@@ -39,7 +42,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private Runnable wake = () -> {};
     private QuorateException failure;
     private Fields next;
-    private boolean mustAsk;
+    /** Whether a consumer's stream waits for the request for its next entry. */
+    boolean mustAsk;
     /** Of a consumer: the index of each thread's last entry, until that thread asks again. */
     final Map<Long, Long> inWork = new HashMap<>();
     private long pauseUntil = Long.MIN_VALUE;
@@ -51,9 +55,13 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         this.read = read;
     }
 
-    /** Whether the request may be sent again after its session has ended. */
-    boolean resumes() { return !hasBegun && request.isRepeatable; }
+    /** The request for the next gRPC call. */
+    Request nextRequest() { return request; }
 
+    /** Whether another gRPC call follows one that has ended with this error, or with null. */
+    boolean continuesAfter(QuorateException error) { return isOutage(error) && !hasBegun; }
+
+    /** Throws if the response shows that the cursor cannot go on. */
     boolean hasItem(Fields response) { return true; }
 
     /** What the reader gets for the error that has ended the gRPC call. */
@@ -62,13 +70,16 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     /** The reader is done with this response. */
     void passed(Fields response) { hasBegun = true; }
 
+    /** The program gets the item of this response. */
+    void delivered(Fields response) {}
+
     final void onArrival(Runnable action) {
         wake = action;
         if (feed != null) feed.wake = action;
     }
 
     private void begin() {
-        var own = feed = new Feed(request, thread, wake);
+        var own = feed = new Feed(nextRequest(), thread, wake);
         var link = request.link;
         long now = Clock.now();
         long pause = Math.max(pauseUntil, now) - now;
@@ -97,13 +108,19 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         var error = arrival.error();
         if (arrival.response() != null) {
             feed.makeRoom();
-            if (hasItem(arrival.response())) next = arrival.response();
-            else passed(arrival.response());
-        } else if (error == null) {
-            close();
-        } else if (isOutage(error) && resumes()) {
+            try {
+                if (hasItem(arrival.response())) next = arrival.response();
+                else passed(arrival.response());
+            } catch (QuorateException broken) {
+                failure = broken;
+                cancel.clean();
+            }
+        } else if (!isClosed && continuesAfter(error)) {
+            if (error == null) pauseUntil = Long.MIN_VALUE;
             cancel.clean();
             feed = null;
+        } else if (error == null || isClosed) {
+            close();
         } else {
             failure = (QuorateException) reported(error).fillInStackTrace();
         }
@@ -117,7 +134,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         return new Fields().putPresent(Wire.CONSUME_FROM, Codec.INT, first).bytes();
     }
 
-    private static boolean isOutage(QuorateException error) {
+    static boolean isOutage(QuorateException error) {
         return error instanceof SessionLostException
             || error instanceof UnavailableException && error.retry != Retry.NEVER;
     }
@@ -143,11 +160,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         if (!hasNext()) throw new NoSuchElementException();
         var response = next;
         next = null;
-        mustAsk = request.mode == Request.Mode.PULL;
-        if (mustAsk) {
-            long index = response.one(Wire.RESULT, Codec.FIELDS).one(Wire.ENTRY_INDEX, Codec.INT);
-            inWork.put(Thread.currentThread().getId(), index);
-        }
+        delivered(response);
         passed(response);
         return response.decode(read);
     }

@@ -11,7 +11,6 @@ import java.net.URLDecoder;
 import java.nio.file.FileSystemException;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -19,10 +18,11 @@ import java.util.Objects;
 import java.util.UUID;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
+import quorate.Addresses.Address;
 
 /** Where sessions are opened: at nodes, at a proxy that runs already, or at a child process. */
 final class Endpoints {
-    record Connection(String address, ManagedChannel channel, String secret, String hint, String affinity) {}
+    record Connection(Address address, ManagedChannel channel, String secret, String hint, String affinity) {}
 
     private static final Pattern URL =
         Pattern.compile("quorate(s)?(\\+grpc)?://([^/?#@]+)(?:/([^?]*?)/?)?(?:\\?([^#]*))?");
@@ -52,7 +52,6 @@ final class Endpoints {
         hasTls = isDirect && parts.group(1) != null;
         if (isDirect) {
             addresses.addAll(List.of(parts.group(3).split(",", -1)));
-            Collections.shuffle(addresses);
             if (parts.group(5) != null) List.of(parts.group(5).split("&")).forEach(this::option);
             secret = files.containsKey("token_file")
                 ? settings.token : setting(settings.token, "QUORATE_TOKEN");
@@ -91,13 +90,13 @@ final class Endpoints {
         return found == null || found.isBlank() ? null : found.strip();
     }
 
-    int count() { return Math.max(1, addresses.size()); }
+    /** Each is HOST:PORT or a Unix socket. A child's is known only once it runs. */
+    List<String> names() { return child == null ? addresses : List.of(""); }
 
     /** Blocks. Reads all files anew, since they may have been replaced. */
-    Connection next(Threads threads) {
-        Collections.rotate(addresses, 1);
+    Connection connect(Threads threads, Address wanted) {
         try {
-            String address = child == null ? addresses.get(0) : child.address();
+            var address = child == null ? wanted : new Address(child.address(), null);
             String shown = secret != null || secretFile == null
                 ? secret : new String(Tls.read(secretFile), UTF_8).strip();
             if (isDirect && "".equals(shown)) {
@@ -113,7 +112,7 @@ final class Endpoints {
     }
 
     /** Blocks. Makes another connection for the session of {@code old}, with the current TLS files. */
-    Connection redial(Link link, Connection old, String address) {
+    Connection redial(Link link, Connection old, Address address) {
         try {
             // The session's pings would not show that this connection has fallen silent.
             return dial(link.threads, address, old.secret(), old.affinity(), link.timeout);
@@ -122,18 +121,12 @@ final class Endpoints {
         }
     }
 
-    private Connection dial(Threads threads, String address, String shown, String affinity,
+    private Connection dial(Threads threads, Address address, String shown, String affinity,
         Duration keepAlive) throws IOException {
-        boolean isUnix = address.startsWith(Channels.UNIX);
+        boolean isUnix = address.name().startsWith(Channels.UNIX);
         if (shown != null && !hasTls && !isUnix) checkPrivate(address);
         var channel = channels(threads, isUnix).open(address, credentials(), keepAlive);
         return new Connection(address, channel, shown, hint(), affinity);
-    }
-
-    /** The address to try after this one. */
-    String after(String address) {
-        var all = addresses.stream().distinct().toList();
-        return all.get((all.indexOf(address) + 1) % all.size());
     }
 
     private synchronized Channels channels(Threads threads, boolean isUnix) {
@@ -142,11 +135,12 @@ final class Endpoints {
         return channels.computeIfAbsent(isUnix, any -> new Channels(threads, isUnix));
     }
 
-    private void checkPrivate(String address) throws IOException {
+    private void checkPrivate(Address address) throws IOException {
         if (isDirect && !System.getenv().getOrDefault("QUORATE_PLAINTEXT_TOKEN", "").matches("0?")) return;
-        var found = InetAddress.getAllByName(address.substring(0, address.lastIndexOf(':')));
+        var found = address.ip() == null ? InetAddress.getAllByName(address.host())
+            : new InetAddress[] {address.ip()};
         if (Stream.of(found).allMatch(InetAddress::isLoopbackAddress)) return;
-        throw QuorateException.invalid(address + " is not on loopback, so others could read the "
+        throw QuorateException.invalid(address.name() + " is not on loopback, so others could read the "
             + (isDirect
                 ? "token: use quorates+grpc://, or set QUORATE_PLAINTEXT_TOKEN=1" : "proxy's secret"));
     }

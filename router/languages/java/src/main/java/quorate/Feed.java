@@ -19,7 +19,7 @@ final class Feed implements Order.Entrant {
     private final Request request;
     private final Link link;
     private final long thread;
-    private Session session;
+    private Attachment attachment;
     private ClientCall<byte[], byte[]> call;
     private boolean hasResponse;
     Endpoints.Connection carrier;
@@ -41,30 +41,31 @@ final class Feed implements Order.Entrant {
     @Override
     public void begin() { link.submit(this); }
 
-    void open(Session in, Endpoints.Connection connection) {
+    void open(Attachment in, Endpoints.Connection connection) {
         carrier = connection;
-        session = in;
+        attachment = in;
         in.feeds.add(this);
         call = in.stream(carrier, request.path, WINDOW, this::received, error -> {
             if (!hasResponse && !isOver) in.carriers.report(carrier, error);
             // A balancer now sends the session's calls to another node, or its token was just revoked.
-            if (Session.isUnknown(error) || error instanceof UnauthenticatedException) in.broke(error);
+            if (Attachment.isUnknown(error) || error instanceof UnauthenticatedException) in.broke(error);
             end(error);
         });
-        call.sendMessage(request.bytes(in));
+        call.sendMessage(request.bytes(in.id));
         if (request.mode != Request.Mode.PULL) call.halfClose();
     }
 
     private void received(Fields response) {
-        if (!hasResponse) session.carriers.report(carrier, null);
+        if (!hasResponse) attachment.carriers.report(carrier, null);
         hasResponse = true;
         arrive(new Arrival(response, null));
     }
 
     void end(QuorateException error) {
-        (session == null ? link.unbegun : session.feeds).remove(this);
         arrive(new Arrival(null, error));
         isOver = true;
+        if (attachment == null) link.unbegun.remove(this);
+        else attachment.ended(this);
     }
 
     private void arrive(Arrival arrival) {

@@ -13,6 +13,10 @@ import java.util.concurrent.TimeUnit;
 public abstract class Held implements AutoCloseable {
     final Session session;
     final long number;
+    /** Lets another node take it over. */
+    final byte[] ticket;
+    /** Of a membership: whether a message may have been lost with a node. Only the loop uses it. */
+    boolean isReceiving;
     final Request.Target target;
     /** Not {@code this}, which the program may lock for as long as it likes. */
     private final Object lock = new Object();
@@ -25,13 +29,15 @@ public abstract class Held implements AutoCloseable {
     private long resumedAt;
     private Future<?> timer;
 
-    Held(Session session, long number, long until) {
+    Held(Session session, long number, long until, byte[] ticket) {
+        this.ticket = ticket;
         this.session = session;
         this.number = number;
         byte[] bytes = new Fields().put(Wire.HELD_TARGET_HELD, Codec.INT, number).bytes();
         target = new Request.Target(session.link, bytes, Map.of(), this);
         synchronized (lock) {
             session.grants.put(number, this);
+            session.claims.decoded(number);
             lastsUntil(until);
         }
     }
@@ -97,7 +103,7 @@ public abstract class Held implements AutoCloseable {
     }
 
     private void forget() {
-        session.grants.remove(number);
+        session.grants.remove(number, this);
         listeners.clear();
         timer.cancel(false);
     }

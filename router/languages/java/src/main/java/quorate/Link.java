@@ -14,13 +14,18 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
 /**
- * Opens one session after another, and keeps the calls that are not sent yet. One thread, the loop, owns this
- * state.
+ * Keeps the client connected: it moves the session to another node, or else opens a new one. It also keeps
+ * the calls that are not sent yet. One thread, the loop, owns this state.
  */
 final class Link {
     static final System.Logger LOG = System.getLogger("quorate");
     /** For so long after a session, new credentials may still be on their way. */
     private static final long RENEW_MICROS = 3_000_000;
+    private static final Duration OPENING_TIME = Duration.ofSeconds(5);
+    /** For an attempt whose failure would fail connect(). A busy JVM takes seconds just to load gRPC. */
+    private static final Duration ONLY_OPENING_TIME = Duration.ofSeconds(20);
+    /** For the first round of a takeover, in which a silent node must not use up the leases. */
+    private static final long TAKEOVER_MICROS = 1_500_000;
 
     final Threads threads;
     final ScheduledExecutorService loop;
@@ -31,6 +36,8 @@ final class Link {
     final Duration timeout;
     final Fields greeting;
     final Endpoints endpoints;
+    final Addresses addresses;
+    final Alarm alarm;
     /** Those that wait for a session, or for a new connection of the session. */
     final Set<Feed> unbegun = new LinkedHashSet<>();
     private final Set<Call> waiting = new LinkedHashSet<>(), onGrants = new LinkedHashSet<>();
@@ -40,9 +47,15 @@ final class Link {
     private CompletableFuture<Void> told = CompletableFuture.completedFuture(null);
     private final Future<?> recovery;
     private Future<?> opening = CompletableFuture.completedFuture(null);
+    private Future<?> expiry = CompletableFuture.completedFuture(null);
     private Session session;
+    /** Null between two attempts. */
+    private Attachment attachment;
+    /** It also has previous ones, whose listings may still run. */
+    private final Set<Attachment> attachments = new LinkedHashSet<>();
+    /** The connection that the alarm has chosen for the next attempt. */
+    private Endpoints.Connection chosen;
     private boolean willFlush;
-    private int failures;
     private long lostAt;
     /** Why there is no session; null if there is one. */
     private volatile String outage;
@@ -61,6 +74,9 @@ final class Link {
         threads = new Threads(settings.executor);
         loop = threads.loop;
         order = new Order(loop);
+        addresses = new Addresses(this);
+        alarm = new Alarm(this);
+        session = new Session(this);
         recovery = loop.scheduleWithFixedDelay(() -> Workers.runOrLog(this::recover), 5, 5, TimeUnit.SECONDS);
         loop.execute(this::open);
         try {
@@ -86,15 +102,22 @@ final class Link {
         future.whenComplete((result, error) -> timer.cancel(false));
     }
 
+    /** Ends on another thread than the loop. */
+    CompletableFuture<Endpoints.Connection> dial(Addresses.Address address) {
+        return CompletableFuture.supplyAsync(() -> endpoints.connect(threads, address), threads.chores);
+    }
+
     private void open() {
-        if (state == Quorate.State.CLOSED || session != null || !opening.isDone()) return;
-        var connection = CompletableFuture.supplyAsync(() -> endpoints.next(threads), threads.chores);
+        if (state == Quorate.State.CLOSED || attachment != null || !opening.isDone()) return;
+        var connection = chosen == null
+            ? addresses.next().thenCompose(this::dial) : CompletableFuture.completedFuture(chosen);
+        chosen = null;
         opening = connection;
         connection.thenAcceptAsync(next -> {
-            if (state == Quorate.State.CLOSED || session != null) next.channel().shutdownNow();
-            else session = new Session(this, next);
+            if (state == Quorate.State.CLOSED || attachment != null) next.channel().shutdownNow();
+            else attach(next);
         }, loop).exceptionallyAsync(wrapped -> {
-            if (session != null) return null; // A later attempt has succeeded.
+            if (attachment != null) return null; // A later attempt has succeeded.
             var error = wrapped.getCause();
             if (error instanceof QuorateException own) failed(own);
             else if (error instanceof Exception) failed(QuorateException.invalid(error.toString()));
@@ -103,9 +126,25 @@ final class Link {
         }, loop);
     }
 
+    private void attach(Endpoints.Connection connection) {
+        if (!session.isMoving) session = new Session(this);
+        var own = attachment = new Attachment(session, connection, patience());
+        attachments.add(own);
+        own.disconnected.thenRun(() -> attachments.remove(own));
+    }
+
+    private Duration patience() {
+        if (!hasConnected() && addresses.count() == 1) return ONLY_OPENING_TIME;
+        if (!session.isMoving) return OPENING_TIME;
+        long first = Math.max(TAKEOVER_MICROS, Clock.micros(timeout) / 10);
+        long micros = first << Math.min(2, addresses.failedRounds());
+        return Duration.ofNanos(1000 * Math.min(micros, Clock.micros(OPENING_TIME)));
+    }
+
     /** Goes on where a lack of heap has ended a task of the loop halfway. */
     private void recover() {
-        if (session != null && session.isOver) failed(new UnavailableException("no heap", Retry.SAFE));
+        if (attachment != null && attachment.isOver) failed(new UnavailableException("no heap", Retry.SAFE));
+        expire();
         if (hasConnected()) open();
         willFlush = false;
         flushSoon();
@@ -114,45 +153,97 @@ final class Link {
     boolean hasConnected() { return connected.isDone(); }
 
     void opened() {
-        failures = 0;
+        session.isMoving = false;
+        expiry.cancel(false);
         outage = null;
         connected.complete(null);
         drain(unbegun, this::submit);
         flushSoon();
     }
 
+    /** The attachment has ended, or an attempt to make one has failed. */
     void failed(QuorateException why) {
         if (state == Quorate.State.CLOSED) return;
+        var previous = attachment;
+        attachment = null;
+        outage = why.getMessage();
+        if (previous != null && previous.isOpen) {
+            lostAt = Clock.now();
+            addresses.restart(previous.connection.address());
+            if (session.isMovable && lostAt < session.until) {
+                session.isMoving = true;
+                enter(Quorate.State.SUSPENDED);
+                expire();
+                open();
+                return;
+            }
+            lose(why.getMessage());
+        } else if (!attemptFailed(why)) {
+            return;
+        }
+        double millis = (25 << Math.min(5, addresses.failedRounds())) * (0.5 + Math.random());
+        loop.schedule(this::open, (long) millis, TimeUnit.MILLISECONDS);
+    }
+
+    /** Returns whether to try again. */
+    private boolean attemptFailed(QuorateException why) {
         boolean isRefused =
             why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
-        boolean wasOpen = session != null && session.isOpen;
-        if (!wasOpen) endpoints.failed();
-        session = null;
-        outage = why.getMessage();
-        if (wasOpen) {
-            lostAt = Clock.now();
-            String text = "session lost: " + why.getMessage();
-            threads.chores.execute(() -> LOG.log(System.Logger.Level.WARNING, text));
-            enter(Quorate.State.LOST);
-            drain(onGrants, Call::orphaned);
-        } else if (!connected.isDone()) {
+        endpoints.failed();
+        boolean hasEachFailed = addresses.failed();
+        if (!connected.isDone()) {
             reasons.add(why.getMessage());
-            if (isRefused || reasons.size() == endpoints.count()) {
+            if (isRefused || hasEachFailed) {
                 connected.completeExceptionally(
                     Wire.error(why.kind(), "cannot connect: " + String.join("; ", reasons), why.retry));
-                return;
+                return false;
             }
         } else if (isRefused && Clock.now() - lostAt > RENEW_MICROS) {
             drain(waiting, call -> call.finish(why.copy()));
             drain(unbegun, feed -> feed.end(why.copy()));
         }
-        if (!wasOpen && failures % endpoints.count() == 0) { // Each address has failed.
+        if (hasEachFailed) {
             var probes = waiting.stream().filter(call -> call.request.path.equals(Quorate.REACH)).toList();
             probes.forEach(waiting::remove);
             probes.forEach(call -> call.finish(new UnavailableException(outage, Retry.SAFE)));
         }
-        double millis = (25 << Math.min(5, failures++ / endpoints.count())) * (0.5 + Math.random());
-        loop.schedule(this::open, (long) millis, TimeUnit.MILLISECONDS);
+        return true;
+    }
+
+    /** Gives the current connection up, and takes the session over on this one. */
+    void moveTo(Endpoints.Connection better) {
+        chosen = better;
+        attachment.fail("the node does not answer, or is cut off");
+    }
+
+    /** Gives a takeover up once the session's latest promise has run out. */
+    private void expire() {
+        expiry.cancel(false);
+        if (!session.isMoving) return;
+        long left = session.until - Clock.now();
+        if (left > 0) {
+            expiry = loop.schedule(this::expire, left, TimeUnit.MICROSECONDS);
+            return;
+        }
+        lose("no node has taken it over in time: " + outage);
+        if (attachment != null) attachment.fail("no answer in time");
+    }
+
+    private void lose(String why) {
+        session.end();
+        threads.chores.execute(() -> LOG.log(System.Logger.Level.WARNING, "session lost: " + why));
+        enter(Quorate.State.LOST);
+        drain(onGrants, Call::orphaned);
+    }
+
+    /** The node has opened a new session instead of taking this one over. Returns the new one. */
+    Session replaceSession(QuorateException why) {
+        lose(why.getMessage());
+        return session = session.successor();
+    }
+
+    void ping() {
+        if (attachment != null) attachment.ping();
     }
 
     void enter(Quorate.State next) {
@@ -170,7 +261,7 @@ final class Link {
     void submit(Feed feed) {
         if (feed.isOver) return;
         if (state == Quorate.State.CLOSED) feed.end(closed());
-        else if (session != null && session.isOpen) session.carriers.open(feed);
+        else if (attachment != null && attachment.isUsable()) attachment.carriers.open(feed);
         else unbegun.add(feed);
     }
 
@@ -183,13 +274,22 @@ final class Link {
         flushSoon();
     }
 
+    /** Queues calls that are sent again. They are older than all that wait. */
+    void putFirst(List<Call> calls) {
+        if (calls.isEmpty()) return;
+        var all = new ArrayList<>(calls);
+        drain(waiting, all::add);
+        drain(onGrants, all::add);
+        all.forEach(call -> queueOf(call).add(call));
+    }
+
     /** Calls that are submitted meanwhile share a message, and pings get their turn between two messages. */
     void flushSoon() {
         if (willFlush || waiting.isEmpty() && onGrants.isEmpty()) return;
         willFlush = true;
         loop.execute(() -> {
             willFlush = false;
-            var current = session;
+            var current = attachment;
             if (current == null) return;
             // A grant's call passes earlier ones only while the session has no room for these.
             boolean hasSent = current.send(waiting);
@@ -212,11 +312,14 @@ final class Link {
         CompletableFuture.supplyAsync(() -> {
             recovery.cancel(false);
             enter(Quorate.State.CLOSED);
-            if (session != null && !session.isOver) session.close(closed());
+            expiry.cancel(false);
+            if (chosen != null) chosen.channel().shutdownNow();
+            List.copyOf(attachments).forEach(Attachment::close);
+            session.end();
             drain(onGrants, Call::orphaned);
             drain(waiting, call -> call.finish(closed()));
             drain(unbegun, feed -> feed.end(closed()));
-            return session == null ? CompletableFuture.completedFuture(null) : session.disconnected;
+            return attachment == null ? CompletableFuture.completedFuture(null) : attachment.disconnected;
         }, loop).join().join();
         endpoints.close();
         threads.close();

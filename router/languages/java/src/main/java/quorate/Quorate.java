@@ -31,7 +31,10 @@ public final class Quorate extends Primitives implements AutoCloseable {
     public enum State {
         /** The cluster answers. */
         CONNECTED,
-        /** It does not answer. Calls wait, and grants last until their leases end. */
+        /**
+         * It does not answer, or the session is moving to another node. Calls wait, and grants last until
+         * their leases end.
+         */
         SUSPENDED,
         /** The grants are lost. The client goes on with a new session. */
         LOST,
@@ -102,6 +105,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
     private Step<Results> transaction(List<Step<?>> steps, Option... options) {
         var all = new Request(target, TRANSACT, Request.Mode.TAKE, options);
         Wire.putTransactOptions(all);
+        all.steps = steps.stream().map(step -> step.request).toList();
         all.places = steps.stream().flatMap(step -> step.request.places.stream()).distinct().toList();
         for (int at = 0; at < steps.size(); at++) {
             var step = steps.get(at);
@@ -125,7 +129,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
             all.require(one.needs);
             all.ended.addAll(one.ended);
             all.limited.putAll(one.limited);
-            all.fields.put(Wire.STEPS, Codec.FIELDS, Session.call(one.path, step.parts.get(0).bytes()));
+            all.fields.put(Wire.STEPS, Codec.FIELDS, Batch.call(one.path, step.parts.get(0).bytes()));
         }
         return all.step(in -> new Results(steps, in.list(Wire.RESULT, Codec.FIELDS)));
     }
@@ -156,6 +160,10 @@ public final class Quorate extends Primitives implements AutoCloseable {
          * The cluster; by default {@code QUORATE_URL}. {@code quorate://HOST:PORT,HOST:PORT/NAMESPACE} goes
          * through a proxy, and {@code quorate+grpc://} to the nodes' gRPC ports. For TLS, write
          * {@code quorates}, and add {@code ?ca=FILE&cert=FILE&key=FILE}.
+         *
+         * <p>A direct client tries all addresses of each host name. If its node stops or fails, the session
+         * moves to another node with its grants. That needs feature level 16. A write that is in flight when
+         * the node fails throws {@link OutcomeUnknownException}.
          */
         public Builder url(String url) { return with(() -> this.url = url); }
 

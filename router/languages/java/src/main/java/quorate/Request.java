@@ -31,6 +31,12 @@ final class Request {
 
     enum Mode { READ, WRITE, TAKE, PULL }
 
+    /**
+     * Whether a call that got no result is sent again after a takeover. The last two are for calls that end
+     * grants. If these answer false, their first attempt may have succeeded.
+     */
+    enum Repeat { NEVER, PLAIN, ALWAYS_TRUE, UNKNOWN_IF_FALSE }
+
     private static final int PART_BYTES = 1 << 20, PART_MEMBERS = 10_000;
     final Link link;
     final String path;
@@ -55,8 +61,13 @@ final class Request {
     boolean waits;
     /** Whether it changes nothing, so that it may be sent again. */
     boolean isHarmless;
-    /** Whether a second listing would begin where the first did. */
-    boolean isRepeatable = true;
+    Repeat repeat = Repeat.NEVER;
+    /** The number of the field {@code ticket} in the grants that it returns; 0 if it returns none. */
+    int ticket;
+    /** The membership whose next message it asks for; otherwise null. */
+    Held receiver;
+    /** Those of a transaction. */
+    List<Request> steps = List.of();
     /** For {@link Order}: the primitive. Null if there is none. */
     String name;
     /** For {@link Order}: for each primitive of the call, the key that co-locates it, or its name. */
@@ -156,11 +167,23 @@ final class Request {
         return this;
     }
 
-    /** For a listing that begins at the moment of the call, unless it has the field with that number. */
-    Request beginsNow(int start) {
-        isRepeatable = fields.raw(start) != null;
+    Request repeats(Repeat how) {
+        repeat = how;
         return this;
     }
+
+    Request grants(int ticketField) {
+        ticket = ticketField;
+        return this;
+    }
+
+    Request receives() {
+        receiver = target.held;
+        return this;
+    }
+
+    /** A read of the same primitive. */
+    Request ofSameTarget(String method) { return new Request(target, method, Mode.READ); }
 
     Request waiting() {
         waits = true;
@@ -180,8 +203,8 @@ final class Request {
     Target target() { return options.allTaken(new Target(link, fields.bytes(), named, null)); }
 
     /** The request for a gRPC call of its own. */
-    byte[] bytes(Session in) {
-        var own = Fields.parse(target.bytes, in).put(Wire.HELD_TARGET_SESSION, Codec.STR, in.id);
+    byte[] bytes(String sessionId) {
+        var own = Fields.parse(target.bytes, null).put(Wire.HELD_TARGET_SESSION, Codec.STR, sessionId);
         return new Fields().put(Wire.TARGET, Codec.FIELDS, own).addAll(fields).bytes();
     }
 

@@ -4,8 +4,8 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * The changes of a primitive, without a gap, from the moment at which it is returned. When its session is
- * lost it goes on in the next one, or fails if it is still listing.
+ * The changes of a primitive, without a gap, from the moment at which it is returned. When its stream
+ * breaks it goes on in a new one, or fails if it is still listing.
  */
 public final class Watch<E> extends Cursor<E> {
     private final int told, asked;
@@ -50,7 +50,8 @@ public final class Watch<E> extends Cursor<E> {
     }
 
     @Override
-    boolean resumes() {
+    boolean continuesAfter(QuorateException error) {
+        if (!isOutage(error)) return false;
         if (position == null) return !hasBegun;
         for (int number : starts) request.fields.remove(number);
         request.fields.put(asked, Codec.STR, position);

@@ -1,0 +1,128 @@
+package quorate;
+
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+
+/** Resolves the URL's host names, and tries their addresses in rounds of a random order. Runs on the loop. */
+final class Addresses {
+    /** {@code name} is HOST:PORT as in the URL. Without an {@code ip}, gRPC resolves it, or says why not. */
+    record Address(String name, InetAddress ip) {
+        String host() { return name.substring(0, name.lastIndexOf(':')); }
+
+        int port() { return Integer.parseInt(name.substring(name.lastIndexOf(':') + 1)); }
+
+        @Override
+        public String toString() {
+            return ip == null || name.startsWith("[") || host().equals(ip.getHostAddress())
+                ? name : name + " (" + ip.getHostAddress() + ")";
+        }
+    }
+
+    /** Later lookups get less time, since grants may be at stake, and the previous result is at hand. */
+    private static final Duration FIRST_LOOKUP = Duration.ofSeconds(5), LATER_LOOKUP = Duration.ofMillis(500);
+
+    private final Link link;
+    /** The latest result for each name. */
+    private final Map<String, List<Address>> known = new HashMap<>();
+    /** At most one for each name, so a silent name server cannot use up the threads. */
+    private final Map<String, CompletableFuture<?>> lookups = new HashMap<>();
+    private final Queue<Address> round = new ArrayDeque<>();
+    /** Where the previous session broke. */
+    private Address suspect;
+    private int rounds;
+    /** The attempt that the alarm has chosen comes before the first round. */
+    private boolean hasBegun;
+
+    Addresses(Link link) {
+        this.link = link;
+        for (String name : link.endpoints.names()) known.put(name, List.of(new Address(name, null)));
+    }
+
+    /** The address for the next attempt. */
+    CompletableFuture<Address> next() {
+        if (!round.isEmpty()) return CompletableFuture.completedFuture(round.remove());
+        return resolve().thenApply(all -> {
+            Collections.shuffle(all);
+            if (all.remove(suspect)) all.add(suspect);
+            round.addAll(all);
+            hasBegun = true;
+            return round.remove();
+        });
+    }
+
+    /** Notes a failed attempt. Returns whether it was the last of its round. */
+    boolean failed() {
+        boolean isLast = hasBegun && round.isEmpty();
+        if (isLast) rounds++;
+        return isLast;
+    }
+
+    /** How many whole rounds have failed since the last session. */
+    int failedRounds() { return rounds; }
+
+    /** The session at this address has broken, so a new round begins, which tries it last. */
+    void restart(Address broken) {
+        suspect = broken;
+        round.clear();
+        rounds = 0;
+        hasBegun = false;
+    }
+
+    int count() { return all().size(); }
+
+    /** All other addresses, or else this one, which may be a balancer's. */
+    CompletableFuture<List<Address>> besides(Address own) {
+        return resolve().thenApply(all -> {
+            if (all.size() > 1) all.remove(own);
+            return all;
+        });
+    }
+
+    /** The address to try after this one. */
+    Address after(Address address) {
+        resolve(); // For the next time.
+        var all = all();
+        return all.get((all.indexOf(address) + 1) % all.size());
+    }
+
+    private List<Address> all() {
+        return new ArrayList<>(known.values().stream().flatMap(List::stream).toList());
+    }
+
+    private CompletableFuture<List<Address>> resolve() {
+        if (!link.endpoints.isDirect) return CompletableFuture.completedFuture(all());
+        var time = lookups.isEmpty() ? FIRST_LOOKUP : LATER_LOOKUP;
+        for (String name : known.keySet()) {
+            if (lookups.containsKey(name) && !lookups.get(name).isDone()) continue;
+            lookups.put(name, CompletableFuture.supplyAsync(() -> lookUp(name), link.threads.chores)
+                .thenAcceptAsync(found -> known.put(name, found), link.loop));
+        }
+        var result = new CompletableFuture<List<Address>>();
+        Runnable end = () -> result.complete(all());
+        CompletableFuture.allOf(lookups.values().toArray(CompletableFuture[]::new))
+            .whenCompleteAsync((none, error) -> end.run(), link.loop);
+        link.unless(result, time, end);
+        return result;
+    }
+
+    private static List<Address> lookUp(String name) {
+        var unresolved = new Address(name, null);
+        if (name.startsWith(Channels.UNIX)) return List.of(unresolved);
+        try {
+            return Stream.of(InetAddress.getAllByName(unresolved.host())).distinct()
+                .map(ip -> new Address(name, ip)).toList();
+        } catch (UnknownHostException error) {
+            return List.of(unresolved);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+package quorate;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * Moves the session away from a node that is frozen or cut off. Runs on the loop.
+ *
+ * <p>A move fails the writes in flight. So the session stays until another node has said that it serves.
+ */
+final class Alarm {
+    private static final String CHECK = "/grpc.health.v1.Health/Check";
+    private static final int STATUS = 1, SERVING = 1;
+    private static final Duration CHECK_TIME = Duration.ofSeconds(1);
+    private static final long STEP_MICROS = 100_000;
+
+    private final Link link;
+    private final long timeout, usualDelay;
+    /** For how long a ping may go without a sound promise. */
+    private long delay;
+    private long rangAt;
+    /** Null while all pings have their sound promises. */
+    private Wait wait;
+
+    Alarm(Link link) {
+        this.link = link;
+        timeout = Clock.micros(link.timeout);
+        delay = usualDelay = Math.max(1_000_000, Math.min(2_000_000, timeout / 5));
+    }
+
+    void pinged(Attachment attachment, long clock) {
+        if (wait != null) return;
+        if (clock - rangAt > timeout) delay = usualDelay;
+        wait = new Wait(attachment, clock);
+    }
+
+    /** A promise without trouble has answered the ping of that time. */
+    void answered(long clock) {
+        if (wait != null && clock >= wait.pingedAt) stop();
+    }
+
+    void stop() {
+        if (wait == null) return;
+        wait.timer.cancel(false);
+        wait.endSearch();
+        wait = null;
+    }
+
+    /** The wait for one ping's promise, and the searches for a better node meanwhile. */
+    private final class Wait {
+        final long pingedAt;
+        final Future<?> timer;
+        private final Attachment attachment;
+        /** It counts steps rather than read the clock, so that a pause of the program rings no alarm. */
+        private long left = delay;
+        private int searches;
+        /** The connections that are being checked. */
+        private final List<Endpoints.Connection> candidates = new ArrayList<>();
+
+        Wait(Attachment attachment, long pingedAt) {
+            this.attachment = attachment;
+            this.pingedAt = pingedAt;
+            timer = link.loop.scheduleWithFixedDelay(
+                () -> Workers.runOrLog(this::step), STEP_MICROS, STEP_MICROS, TimeUnit.MICROSECONDS);
+        }
+
+        private void step() {
+            if ((left -= STEP_MICROS) > 0) return;
+            left = Long.MAX_VALUE;
+            rangAt = Clock.now();
+            link.addresses.besides(attachment.connection.address())
+                .thenCompose(all -> CompletableFuture.allOf(
+                    all.stream().map(this::check).toArray(CompletableFuture[]::new)))
+                .whenCompleteAsync((none, error) -> left = STEP_MICROS << Math.min(3, searches++), link.loop);
+        }
+
+        /** Ends once the node has answered or failed. */
+        private CompletableFuture<Void> check(Addresses.Address address) {
+            return link.dial(address).thenComposeAsync(connection -> {
+                var checked = new CompletableFuture<Void>();
+                candidates.add(connection);
+                checked.thenRun(() -> {
+                    if (candidates.remove(connection)) connection.channel().shutdownNow();
+                });
+                link.unless(checked, CHECK_TIME, () -> checked.complete(null));
+                if (wait != this) {
+                    checked.complete(null);
+                    return checked;
+                }
+                var call = Streams.start(connection, CHECK, 1, () -> {}, in -> {
+                    boolean isServing = in.one(STATUS, Codec.INT) == SERVING;
+                    if (isServing && candidates.remove(connection)) move(connection);
+                }, (status, trailers) -> checked.complete(null));
+                call.sendMessage(new byte[0]);
+                call.halfClose();
+                return checked;
+            }, link.loop);
+        }
+
+        private void move(Endpoints.Connection better) {
+            // If all nodes are slow, moving from one to the next would only fail writes.
+            if (attachment.age() < timeout) delay = Math.max(delay, Math.min(2 * delay, timeout / 3));
+            link.moveTo(better);
+        }
+
+        void endSearch() {
+            candidates.forEach(connection -> connection.channel().shutdownNow());
+            candidates.clear();
+        }
+    }
+}

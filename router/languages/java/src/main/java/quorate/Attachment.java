@@ -1,0 +1,264 @@
+package quorate;
+
+import io.grpc.ClientCall;
+import io.grpc.ConnectivityState;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.LinkedHashSet;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+
+/** A session at one node or proxy, on a connection of its own: its pings and streams. Runs on the loop. */
+final class Attachment {
+    /** A balancer that picks one of two nodes at random passes them once in 256 times. */
+    private static final int PROBES = 8;
+    /** As in Go. gRPC would wait for ever at a port that takes the connection and stays silent. */
+    private static final Duration CONNECT_TIME = Duration.ofSeconds(20);
+    private static final String OPEN = "/quorate.v1.SessionService/Open";
+    private static final String BATCH = "/quorate.v1.SessionService/Batch";
+    /** A node that leaves answers its calls within 2 seconds, and serves listings for 3. */
+    private static final Duration LEAVE_TIME = Duration.ofSeconds(3), LINGER_TIME = Duration.ofSeconds(5);
+
+    final Link link;
+    final Endpoints.Connection connection;
+    final CompletableFuture<Void> disconnected = new CompletableFuture<>();
+    final Set<Feed> feeds = new LinkedHashSet<>();
+    final Carriers carriers;
+    private final CompletableFuture<Void> opened = new CompletableFuture<>();
+    private final long began = Clock.now();
+    private final ClientCall<byte[], byte[]> pings;
+    private final Future<?> ticker;
+    private Session session;
+    private Batch batch;
+    private long until;
+    /** Once it is over, all that its pings and its batch still deliver is ignored. */
+    boolean isOver;
+    /** Null until the service has answered. */
+    String id;
+    /** Whether it has become ready for calls. */
+    boolean isOpen;
+    /** Whether the node has said that it stops. */
+    private boolean isLeaving;
+    private int probes;
+    private Quorate.State state;
+
+    /** The service has {@code patience} to answer. */
+    Attachment(Session session, Endpoints.Connection connection, Duration patience) {
+        this.session = session;
+        this.connection = connection;
+        link = session.link;
+        carriers = new Carriers(this, connection);
+        pings = stream(connection, OPEN, Streams.UNLIMITED, this::promised, error -> {
+            broke(error);
+            if (link.state == Quorate.State.CLOSED) disconnected.complete(null);
+        });
+        disconnected.thenRun(() -> {
+            connection.channel().shutdownNow();
+            endFeeds();
+        });
+        var greeting = session.greeting();
+        greeting.get(0).addAll(clock(Clock.now()));
+        greeting.forEach(message -> pings.sendMessage(message.bytes()));
+        until = Clock.deadline(patience);
+        // The ticks are too coarse while grants run out.
+        if (session.isMoving) link.unless(opened, patience, () -> fail("no answer in time"));
+        long period = Math.min(1_000_000, Clock.micros(link.timeout) / 10);
+        ticker = link.loop.scheduleWithFixedDelay(
+            () -> Workers.runOrLog(() -> tick(period)), period, period, TimeUnit.MICROSECONDS);
+    }
+
+    long age() { return Clock.now() - began; }
+
+    /** Whether new calls and listings may begin here. */
+    boolean isUsable() { return isOpen && !isOver && !isLeaving; }
+
+    /** Begins a gRPC call. {@code end} gets null if it ends well. */
+    ClientCall<byte[], byte[]> stream(Endpoints.Connection carrier, String path, int window,
+        Consumer<Fields> each, Consumer<QuorateException> end) {
+        var connected = new CompletableFuture<Void>();
+        boolean isConnecting = isOpen && carrier.channel().getState(false) != ConnectivityState.READY;
+        var call = Streams.start(carrier, path, window, () -> {
+            connected.complete(null);
+            link.flushSoon();
+        }, each, (status, trailers) -> {
+            // If the caller gives up, the timer must still find out whether the port is silent.
+            if (status.getCode() != Status.Code.CANCELLED) connected.complete(null);
+            end.accept(Streams.error(carrier, status, trailers, id == null ? connection.hint() : ""));
+        });
+        if (isConnecting) {
+            link.unless(connected, CONNECT_TIME, () -> {
+                if (carrier.channel().getState(false) == ConnectivityState.READY) return;
+                carriers.report(carrier, Streams.cutOff(carrier, "no connection in time"));
+                call.cancel("no connection in time", null);
+            });
+        }
+        return call;
+    }
+
+    private QuorateException unavailable(String why) { return Streams.unavailable(connection, why); }
+
+    private static Fields clock(long now) {
+        return new Fields().put(Wire.OPEN_REQUEST_CLOCK, Codec.INT, now);
+    }
+
+    private void tick(long period) {
+        ping();
+        carriers.closeUnused();
+        if (batch != null) batch.tick(period);
+    }
+
+    void ping() {
+        long now = Clock.now();
+        if (now >= until) fail("no answer in time");
+        if (isUsable() && session.isMovable) link.alarm.pinged(this, now);
+        if (isOver || !pings.isReady()) return;
+        pings.sendMessage(
+            clock(now).putAll(Wire.OPEN_REQUEST_HELD, Codec.INT, session.grants.keySet()).bytes());
+    }
+
+    private void promised(Fields in) {
+        long time = in.one(Wire.OPEN_RESPONSE_UNTIL, Codec.INT);
+        // Connecting may have used up most of the first promise.
+        if (isOver || id == null && time - Clock.now() < Clock.micros(link.timeout) / 2) return;
+        boolean isMovable = in.one(Wire.OPEN_RESPONSE_IS_MOVABLE, Codec.BOOL);
+        if (id == null && session.isMoving) {
+            if (isMovable) session.settle(true);
+            else session = link.replaceSession(unavailable("the node cannot take the session over"));
+        }
+        session.isMovable = isMovable;
+        session.until = until = time;
+        var times = in.list(Wire.OPEN_RESPONSE_HELD_UNTIL, Codec.INT).iterator();
+        long pingedAt = in.one(Wire.OPEN_RESPONSE_CLOCK, Codec.INT);
+        for (long number : in.list(Wire.OPEN_RESPONSE_HELD, Codec.INT)) {
+            var held = session.grants.get(number);
+            long heldUntil = times.next();
+            if (held != null) held.promised(pingedAt, heldUntil);
+        }
+        state = switch (in.one(Wire.OPEN_RESPONSE_STATE, Codec.STR)) {
+            case "connected" -> Quorate.State.CONNECTED;
+            case "lost" -> Quorate.State.LOST;
+            default -> Quorate.State.SUSPENDED;
+        };
+        String outage = in.one(Wire.OPEN_RESPONSE_OUTAGE, Codec.STR);
+        link.unreached = outage.isEmpty() ? carriers.fault : outage;
+        if (isOpen) link.enter(state);
+        if (in.one(Wire.OPEN_RESPONSE_TROUBLE, Codec.STR).isEmpty()) link.alarm.answered(pingedAt);
+        if (in.one(Wire.OPEN_RESPONSE_IS_LEAVING, Codec.BOOL)) leave();
+        else if (id == null) begin(in);
+    }
+
+    private void begin(Fields promise) {
+        id = promise.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
+        var calls = openBatch(in -> batch.answered(in), error -> {
+            if (isLeaving) fail("the node has stopped");
+            else broke(error);
+        });
+        batch = new Batch(session, calls, promise.one(Wire.OPEN_RESPONSE_API_VERSION, Codec.INT));
+        // Empty calls find a balancer that sends some of them to nodes without this session.
+        probes = link.endpoints.isDirect ? PROBES : 0;
+        for (int left = probes; left > 0; left--) openBatch(in -> {}, this::probed).halfClose();
+        if (probes == 0) becomeOpen();
+    }
+
+    private ClientCall<byte[], byte[]> openBatch(Consumer<Fields> each, Consumer<QuorateException> end) {
+        var call = stream(connection, BATCH, Streams.UNLIMITED, each, end);
+        call.sendMessage(new Fields().put(Wire.BATCH_REQUEST_SESSION, Codec.STR, id).bytes());
+        return call;
+    }
+
+    private void probed(QuorateException error) {
+        if (error != null) broke(error);
+        else if (--probes == 0 && !isOver) becomeOpen();
+    }
+
+    private void becomeOpen() {
+        isOpen = true;
+        opened.complete(null);
+        link.enter(state);
+        link.opened();
+    }
+
+    /** Sends one message with calls from the queue, if there is room. Returns whether it did. */
+    boolean send(Set<Call> queue) {
+        if (Clock.now() >= until) ping();
+        return isUsable() && batch.send(queue);
+    }
+
+    /** Waits for the results of the calls in flight, so that the move fails none of them. */
+    private void leave() {
+        if (!isOpen) fail("the node is stopping");
+        if (!isUsable()) return;
+        isLeaving = true;
+        link.alarm.stop();
+        batch.halfClose();
+        var third = link.timeout.dividedBy(3);
+        link.unless(disconnected, third.compareTo(LEAVE_TIME) < 0 ? third : LEAVE_TIME,
+            () -> fail("the node is stopping"));
+    }
+
+    /** Whether the service has refused a call since it does not have its session. */
+    static boolean isUnknown(QuorateException error) {
+        return error instanceof SessionLostException && error.retry == Retry.SAFE;
+    }
+
+    /** A stream has failed. If the node is leaving, results may still be on their way in the batch. */
+    void broke(QuorateException error) {
+        if (isOver || isLeaving) return;
+        var why = error == null ? unavailable("the session has ended") : error;
+        if (isUnknown(why) && !isOpen && Clock.now() < until) {
+            String text = "a balancer at " + connection.address() + " spreads the calls of a session over "
+                + "several nodes. Let it hash the header " + Streams.AFFINITY.name() + " or balance "
+                + "connections, or list the nodes in the URL";
+            // If it has worked before, its hash only moves while nodes return.
+            why = link.hasConnected() ? unavailable(text) : QuorateException.invalid(text);
+        }
+        fail(why);
+    }
+
+    /** Gives the connection up. */
+    void fail(String why) { fail(unavailable(why)); }
+
+    private void fail(QuorateException why) {
+        if (isOver) return;
+        end(why);
+        if (isLeaving && !feeds.isEmpty()) {
+            link.unless(disconnected, LINGER_TIME, () -> disconnected.complete(null));
+        } else {
+            disconnected.complete(null);
+        }
+        link.failed(why);
+    }
+
+    void ended(Feed feed) {
+        if (feeds.remove(feed) && feeds.isEmpty() && isOver) disconnected.complete(null);
+    }
+
+    void close() {
+        if (isOver) {
+            disconnected.complete(null);
+            return;
+        }
+        end(Link.closed());
+        endFeeds();
+        pings.sendMessage(clock(Clock.now()).put(Wire.OPEN_REQUEST_CLOSE, Codec.BOOL, true).bytes());
+        link.unless(disconnected, Duration.ofSeconds(id == null ? 0 : 3), () -> disconnected.complete(null));
+    }
+
+    private void end(QuorateException why) {
+        isOver = true;
+        opened.complete(null);
+        ticker.cancel(false);
+        link.alarm.stop();
+        if (batch != null) session.interrupt(batch.abandon(), why);
+    }
+
+    private void endFeeds() {
+        // gRPC may withhold the end of such a call behind responses that can no longer be asked for.
+        Link.drain(feeds, feed -> feed.end(
+            link.state == Quorate.State.CLOSED ? Link.closed() : unavailable("the session has ended")));
+        carriers.closeUnused();
+    }
+}
