@@ -24,6 +24,8 @@ public class Moves {
 
     public static void main(String[] arguments) throws Exception {
         try (var opened = client = Quorate.connect()) {
+            client.reach();
+            while (client.state() != Quorate.State.CONNECTED) Thread.sleep(10);
             client.onState(STATES::add);
             Moves.class.getDeclaredMethod(arguments[0]).invoke(null);
         }
