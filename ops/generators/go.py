@@ -27,14 +27,6 @@ _BEFORE_RETURN: Final = """if h.isLost() { // A release just before the time lim
 \treturn false, nil
 }
 h.noteReturn()"""
-_ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail", "complete_many"})
-"""Methods that end the grants which they are given."""
-_RELEASING: Final = frozenset({"release", "resign", "leave"})
-"""Those of them that report success even if an earlier attempt has ended the grant."""
-_REPEATED_OF_GRANTS: Final = _ENDING | {"check", "extend", "receive"}
-"""Methods of grants that a client sends again after a takeover, like those that return grants."""
-_SENT_ONCE: Final = ("Barrier.enter", "Round.leave")
-"""Exceptions to that, since a second attempt would count for another round."""
 _CURSORS: Final = {
     "Election.observe": "newStateCursor",
     "Log.tail": "newLogCursor",
@@ -301,21 +293,19 @@ class _Writer:
 
     def _described(self, service: Service, method: Method) -> str:
         fields = self._messages[method.request].fields[1:]
-        has_grants = service.target == "HeldTarget" or any(one.type == "held" for one in fields)
         is_read = rules.is_read(self._schema, service, method) or method.name in rules.READING
         place, results = f"{service.name}.{method.name}", self._messages[method.response].fields
-        holds = any(one.type in self._messages and self._messages[one.type].role == "held" for one in results)
-        repeats = (holds or (has_grants and method.name in _REPEATED_OF_GRANTS)) and place not in _SENT_ONCE
+        repeats = rules.is_repeated(self._schema, service, method)
         flags = {
             "reads": is_read or place in rules.REPEATABLE,
             "takes": method.kind == "taking",
             "waits": method.name in rules.WAITING,
             "probes": method.name == rules.PROBE,
             "pulls": method.kind == "pulling",
-            "ends": has_grants and method.name in _ENDING,
-            "holds": holds or place == "Client.transact",
+            "ends": rules.uses_grants(self._schema, service, method) and method.name in rules.ENDING,
+            "holds": rules.find_grant(self._schema, method) is not None or place == "Client.transact",
             "repeats": repeats,
-            "releases": repeats and method.name in _RELEASING,
+            "releases": repeats and method.name in rules.RELEASING,
             "receives": place == "Membership.receive",
             "lists": method.kind == "listing",
             "byBytes": service.name in rules.BY_BYTES,

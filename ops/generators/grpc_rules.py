@@ -124,6 +124,12 @@ COMPARES: Final = {
 }
 """Methods that look for a value, each with the method that reads the candidates. The service compares bytes,
 and only a client knows that other bytes are the same value of its type. So it looks for these itself."""
+RELEASING: Final = frozenset({"release", "resign", "leave"})
+"""They end a grant, and report success even if an earlier attempt has ended it."""
+ENDING: Final = RELEASING | {"complete", "fail", "complete_many"}
+"""Methods after which the program no longer holds the grants that it gave them."""
+SENT_ONCE: Final = ("Barrier.enter", "Round.leave")
+"""They take or end a grant, but other parties may have counted the first attempt."""
 PROBE: Final = "reach"
 """It only reads, and does not wait for a session that cannot be opened."""
 READING: Final = (PROBE, "exists", "position", "wait_for", "wait_for_change")
@@ -513,6 +519,27 @@ def is_read(schema: Schema, service: Service, method: Method) -> bool:
     """Whether a method reads a primitive's data, without waiting for a change."""
     fields = schema.messages[method.request].fields
     return any(one.name == "read" for one in fields) or f"{service.name}.{method.name}" in LINEARIZABLE
+
+
+def find_grant(schema: Schema, method: Method) -> Message | None:
+    """The type of the grants that a method returns."""
+    results = (schema.messages.get(one.type) for one in schema.messages[method.response].fields)
+    return next((one for one in results if one is not None and one.role == "held"), None)
+
+
+def uses_grants(schema: Schema, service: Service, method: Method) -> bool:
+    """Whether a method belongs to a grant, or has grants as arguments."""
+    fields = schema.messages[method.request].fields
+    return service.target == "HeldTarget" or any(one.type == "held" for one in fields)
+
+
+def is_repeated(schema: Schema, service: Service, method: Method) -> bool:
+    """Whether clients send this write again if a takeover has left it without a result."""
+    if f"{service.name}.{method.name}" in SENT_ONCE:
+        return False
+    if uses_grants(schema, service, method):
+        return method.name in ENDING | {"check", "extend", "receive"}
+    return find_grant(schema, method) is not None
 
 
 class Comparison(NamedTuple):

@@ -45,11 +45,6 @@ ADDED_LAST: Final = {"TaskInfo": '""'}
 """Records whose last component came after their release, with its default."""
 UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
 RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
-ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail"})
-"""Methods of grants after which the program no longer holds them."""
-NOT_REPEATED: Final = frozenset({"Barrier.enter", "Round.leave"})
-"""They take or end a grant, but other parties may have counted the first attempt."""
-
 NEIGHBOURS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
 """Reads that return another key than the one that they are given."""
 _TIMED_OUT: Final = "The time limit is over. The error says whether the call may have taken effect."
@@ -387,10 +382,11 @@ class _Writer:
             chain.append(".harmless()")
         if method.name in NEIGHBOURS:
             chain.append(".ofAllKeys()")
-        if ticket := self.ticket(method):
-            chain.append(f".grants({ticket})")
-        if repeat := self.repeat(service, method):
-            chain.append(f".repeats(Request.Repeat.{repeat})")
+        if grant := rules.find_grant(self.schema, method):
+            chain.append(f".grants({self.number(grant.name, 'ticket')})")
+        if rules.is_repeated(self.schema, service, method):
+            ending = "ALWAYS_TRUE" if method.name in rules.RELEASING else "UNKNOWN_IF_FALSE"
+            chain.append(f".repeats(Request.Repeat.{ending if method.name in rules.ENDING else 'PLAIN'})")
         if found := rules.comparison(self.schema, service, method):
             level = next(one for one in self.messages[found.reader.request].fields if one.name == "read")
             lists = str(found.reader.kind == "listing").lower()
@@ -398,7 +394,7 @@ class _Writer:
             chain.append(f".compares(v, {found.within}, {found.key}, {found.value},\n        {reader})")
         if service.target == "HeldTarget":
             chain += [
-                f".ends(List.of({service.name}.this))" * (method.name in ENDING),
+                f".ends(List.of({service.name}.this))" * (method.name in rules.ENDING),
                 ".limits(limit)" * (method.name == "extend"),
                 ".receives()" * (method.name == "receive"),
                 ".falseIfLost()" * (result == "Boolean"),
@@ -407,25 +403,6 @@ class _Writer:
 
     def number(self, message: str, field: str) -> int:
         return next(one.number for one in self.messages[message].fields if one.name == field)
-
-    def ticket(self, method: Method) -> int:
-        """The number of the field ``ticket`` in the grants that the method returns; 0 if it returns none."""
-        for field in self.messages[method.response].fields:
-            if field.type in self.messages and self.messages[field.type].role == "held":
-                return self.number(field.type, "ticket")
-        return 0
-
-    def repeat(self, service: Service, method: Method) -> str:
-        """How a call that got no result is sent again after a takeover; empty if it is not."""
-        if f"{service.name}.{method.name}" in NOT_REPEATED:
-            return ""
-        if any(one.type == "held" for one in self.messages[method.request].fields):
-            return "UNKNOWN_IF_FALSE"
-        if service.target != "HeldTarget":
-            return "PLAIN" if self.ticket(method) else ""
-        if method.name in ENDING:
-            return "UNKNOWN_IF_FALSE" if method.name in ("complete", "fail") else "ALWAYS_TRUE"
-        return "PLAIN" if method.name in ("receive", "check", "extend") else ""
 
     def result(self, method: Method) -> tuple[str, str]:
         """Its type, and the expression that reads it."""
