@@ -28,6 +28,7 @@ from quorate.primitives.wire.records import (
     join_command,
     query_header,
 )
+from quorate.primitives.wire.takeovers import generation_of
 from quorate.router.session.denials import unknown_outcome
 from quorate.router.session.leases import LeaseClock
 from quorate.router.session.settings import Random, SessionSettings
@@ -39,6 +40,10 @@ NO_ARGUMENTS: Final = b"\x80"
 """The encoded envelope of a call without arguments."""
 _DEAD_MIN: Final = 32
 """A queue keeps at least this many cancelled calls before it drops them."""
+
+_GENERATIONS_FROM: Final = 1 << 61
+"""Above all session numbers, which a first generation uses as incarnations."""
+_INCARNATIONS_A_GENERATION: Final = 1 << 37
 
 
 class CallKind:
@@ -543,6 +548,7 @@ class SessionContext:
     """The state that all parts of a session share, and where they report results."""
 
     __slots__ = (
+        "_always_joins",
         "_first_epochs",
         "_incarnation",
         "finished",
@@ -576,7 +582,8 @@ class SessionContext:
         """Whether the cluster is known to have ``LEVEL_OF_MANY_WAITS``, at which groups store more answers
         for each session."""
         self.has_moved = False
-        """Whether the client has seen any slot move."""
+        """Whether the client has seen any slot move, or may have missed one before a takeover."""
+        self._always_joins = False
         self._first_epochs: Final[dict[int, int]] = {}
         """By slot: its epoch when the client first numbered commands there."""
         self._incarnation = 0
@@ -592,8 +599,10 @@ class SessionContext:
 
         That is so, from feature level 8 on, if the slot has moved since the client first used it. The slot
         may have brought the client's old table along, and the group would mistake the new command 1 for a
-        retry.
+        retry. After a takeover it is so in every slot.
         """
+        if self._always_joins:
+            return slot != GROUP_SLOT
         return self.has_level_of_holds and self._first_epochs.get(slot, self.epoch(slot)) != self.epoch(slot)
 
     def begin_plainly(self, slot: int, number: int) -> int:
@@ -607,12 +616,11 @@ class SessionContext:
         self._incarnation = max(self._incarnation, number)
         return number
 
-    def note_row(self, slot: int, incarnation: int, is_inherited: bool) -> None:
-        """Records a deduplication table that the session's previous client has begun; see ``takeover.py``."""
-        self._incarnation = max(self._incarnation, incarnation)
-        self._first_epochs.setdefault(slot, self.epoch(slot))
-        if is_inherited:
-            self._first_epochs[slot], self.has_moved = -1, True
+    def continue_session(self) -> None:
+        """Makes the client begin each deduplication table with a JOIN, under an incarnation above those of
+        all earlier generations of its session; see ``takeover.py``."""
+        self._incarnation = _GENERATIONS_FROM + generation_of(self.session_id) * _INCARNATIONS_A_GENERATION
+        self._always_joins = self.has_moved = True
 
     def next_incarnation(self) -> int:
         """Returns the id (incarnation) for a new deduplication table of this client in a moved slot. The id

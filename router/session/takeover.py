@@ -11,6 +11,12 @@ before the program's next call in that group, or never. A group that is down hol
 The trap is a slot that moves meanwhile, since neither group may list its rows. So an answer counts only if it
 fits the client's shard map. A slot that leaves a group before its answer counted is a *stray*, and its new
 group is asked again.
+
+Even so, the client cannot know all rows. The previous client can begin one in a group that is not fenced yet,
+after the slot has moved there. Its incarnation is a session number, which may equal this client's in another
+group, and this client's first write would count as a repetition. So this client begins each row with a JOIN,
+under an incarnation that contains its generation. That costs one round trip for each slot that it starts to
+use.
 """
 
 from __future__ import annotations
@@ -59,6 +65,7 @@ class Takeover:
         self.adopted: Final[dict[GrantKey, Adopted]] = {}
         self.waiting: Final = CallQueue()
         """The calls whose groups have not answered yet."""
+        context.continue_session()
 
     def holds_back(self, group: GroupSession, call: Call) -> bool:
         """Returns whether ``call`` must wait for its group's answer, and keeps it if so."""
@@ -124,7 +131,6 @@ class Takeover:
             group.own.adopt(lease)
         # Of two rows in one slot, the previous client has given up the older.
         for row in sorted(found.rows, key=lambda row: (row.is_inherited, -row.incarnation)):
-            self._context.note_row(row.slot, row.incarnation, row.is_inherited)
             is_new = is_first or (row.is_inherited and row.slot in self._strays)
             is_used = row.slot in group.own.pipelines or row.slot in group.joins.pipelines
             if is_new and not is_used and row.epoch == shard_map.epoch(row.slot):

@@ -40,7 +40,7 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
     if present >= incarnation:  # A retry, or a delayed JOIN that must not replace the newer row.
         return Code.OK if present == incarnation else Code.CONDITION, []
     moved = sessions.moved.get(slot)
-    if moved is None:  # Restoring a backup has changed the slot's epoch, and no row came with it.
+    if moved is None:  # No row came with the slot. The client follows a takeover, or a restored backup.
         if present:
             sessions.attach(own, own.dedups[slot], incarnation)
             sessions.touch_session(own)
