@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 
-from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move
+from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move, takeover
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -24,6 +24,8 @@ def main() -> int:
         "a lease during five moves": moved_lease.initial(moved_lease.Rules(), 5, 2),
         "a lease during three moves, for longer": moved_lease.initial(moved_lease.Rules(), 3, 3),
         "a lease during three moves below level 8": former_moved_lease.initial(former, 3, 5),
+        "a takeover of a lock during five moves": takeover.initial(takeover.Rules(), 5, 2, holds_lock=True),
+        "a first write after a takeover": takeover.initial(takeover.Rules(), 5, 0, holds_lock=False),
         "a single voter replaced twice": membership.initial(rules, {0}, {1}, {2}, terms=3, entries=9),
         "one of two voters replaced": membership.initial(rules, {0, 1}, {1, 2}, terms=4, entries=7),
         "one of three voters replaced": membership.initial(rules, {0, 1, 2}, {1, 2, 3}, terms=2, entries=5),

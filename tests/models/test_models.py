@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move
+from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move, takeover
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -55,6 +55,17 @@ def test_a_client_never_believes_in_a_lock_that_was_released_during_moves_below_
 @pytest.mark.parametrize("rule", former_moved_lease.Rules._fields)
 def test_each_rule_of_leases_in_moved_slots_is_needed_below_level_8(rule: str) -> None:
     assert explore(former_moved_lease.initial(former_moved_lease.Rules(**{rule: False}), 2, 4)).fault
+
+
+@pytest.mark.parametrize("holds_lock", [True, False])
+def test_a_takeover_during_moves_keeps_the_lock_and_applies_each_write_once(holds_lock: bool) -> None:
+    _without_fault(takeover.initial(takeover.Rules(), 2, 1, holds_lock=holds_lock))
+
+
+@pytest.mark.parametrize("rule", takeover.Rules._fields)
+def test_each_rule_of_takeovers_is_needed(rule: str) -> None:
+    holds_lock = rule != "generations_name_rows_differently"
+    assert explore(takeover.initial(takeover.Rules(**{rule: False}), 2, 1, holds_lock=holds_lock)).fault
 
 
 REPLACED: list[tuple[set[int], ...]] = [({0}, {1}), ({0}, {0, 1}, {1}), ({0, 1}, {1, 2}), ({0, 1}, {2, 3})]
