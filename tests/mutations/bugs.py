@@ -22,6 +22,7 @@ from tests.mutations import (
     sessions_and_leases,
     slot_moves,
     storing,
+    takeovers,
     transactions,
     unsent,
 )
@@ -51,6 +52,7 @@ PARTS = (
     databases,
     nopaxos,
     unsent,
+    takeovers,
 )
 """The modules that define the bugs."""
 

@@ -181,6 +181,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "boots-unit": _units("forwarding", "mux_connections", "mux_queue"),
     "scenes": Files(("tests/simulation/test_former_leaders.py",)),
     "dead-takers": Files(("tests/simulation/test_undelivered_elements.py",)),
+    "takeovers": Files(("tests/simulation/test_takeovers_world.py",)),
     "counter": _world(Setting(workloads=("counter",), groups=1, fault_ms=6000)),
     "lock": _world(_LOCK),
     "lock-clients": _world(replace(_LOCK, faults=("client",))),
