@@ -232,7 +232,35 @@ async def acquire(client: SimClient, name: str) -> Held:
     return await (client.lock(name).acquire() if name in LOCKS else client.work_queue(name).take())
 
 
-class MovingWorld(World):
+class ContinuingWorld(World):
+    """Runs the usual workloads on clients that have each taken an empty session over."""
+
+    def connect(self, session_id: bytes) -> SimClient:
+        """Starts a client that knows all nodes."""
+        self._made += 1
+        if self._made % PLAIN_CLIENTS == 0:  # A node's client knows all features of the protocol.
+            self._made += 1
+        client = SimClient(
+            number=self._made,
+            heap=self.heap,
+            trace=self.trace,
+            seed=SeedWithId(self.seed.number, session_id),
+            cluster=self.cluster,
+            listeners=self._listeners,
+            timeout_ms=self._timeout_ms,
+            addresses=list(self.cluster.addresses),
+        )
+        client.may_lose_leases = not self._is_calm
+        self.clients = [*[one for one in self.clients if one.alive], client]
+        return client
+
+    def _new_client(self) -> SimClient:
+        client = self.connect(make_session_id(self._made.to_bytes(SECRET_BYTES, "big"), 1))
+        client.core.take_over(client.now_ms(), set())
+        return client
+
+
+class MovingWorld(ContinuingWorld):
     """Runs ``setting.clients`` programs instead of workloads."""
 
     def __init__(self, number: int, setting: Setting, **options: Any) -> None:
@@ -259,22 +287,8 @@ class MovingWorld(World):
         return tuple(sorted(plan, key=lambda fault: fault.at_ms))
 
     def connect(self, session_id: bytes) -> SimClient:
-        """Starts a client that knows all nodes."""
-        self._made += 1
-        if self._made % PLAIN_CLIENTS == 0:  # A node's client knows all features of the protocol.
-            self._made += 1
-        client = SimClient(
-            number=self._made,
-            heap=self.heap,
-            trace=self.trace,
-            seed=SeedWithId(self.seed.number, session_id),
-            cluster=self.cluster,
-            listeners=self._listeners,
-            timeout_ms=self._timeout_ms,
-            addresses=list(self.cluster.addresses),
-        )
+        client = super().connect(session_id)
         client.may_lose_leases = not self._is_healthy
-        self.clients = [*[one for one in self.clients if one.alive], client]
         return client
 
     def _new_client(self) -> SimClient:

@@ -8,6 +8,7 @@ from itertools import count
 
 import pytest
 
+from quorate.bench.verify.world.faults import UPGRADE
 from quorate.bench.verify.world.run import Setting
 from quorate.bench.verify.world.tasks import Task
 from quorate.primitives.wire.takeovers import make_session_id
@@ -15,7 +16,7 @@ from quorate.router.slots import slot_of_name
 from quorate.shards.replica.system.records import begin_move_record, setting_record
 from quorate.shards.replica.system.state import Setting as ClusterSetting
 from tests.helpers.chance import TIMES
-from tests.simulation.moving_programs import MovingWorld
+from tests.simulation.moving_programs import ContinuingWorld, MovingWorld
 
 CALM = Setting(workloads=("counter",), clients=2, fault_ms=5000, sessions_ms=(5000,), faults=("move",))
 ROUGH = replace(CALM, sessions_ms=(1000, 2000, 5000))
@@ -24,6 +25,7 @@ SETTINGS = {
     "moves": CALM,
     "groups": replace(CALM, groups=3, faults=("move", "new_group", "merge")),
     "faults": replace(ROUGH, faults=FAULTS),
+    "groups and faults": replace(ROUGH, groups=3, faults=(*FAULTS, "new_group", "merge")),
     "nopaxos": replace(ROUGH, faults=FAULTS, backend="nopaxos"),
     "postgres": replace(
         ROUGH, backend="postgres", nodes=2, replicas=1, fault_ms=8000, faults=("crash", "stop", "depose")
@@ -59,6 +61,16 @@ def test_a_grant_has_one_holder_and_a_write_counts_once_while_nodes_fail():
 @pytest.mark.parametrize("name", SETTINGS)
 def test_takeovers_hold_with_more_seeds(name):
     assert run(name, range(1, 1 + 4 * TIMES))["adopted"]
+
+
+@pytest.mark.long("seeds")
+def test_drawn_workloads_hold_after_a_takeover():
+    """Such a client begins each row with a JOIN."""
+    for seed in range(4 * TIMES):
+        drawn = Setting.draw(seed)
+        ContinuingWorld(
+            seed, replace(drawn, faults=tuple(one for one in drawn.faults if one != UPGRADE))
+        ).run()
 
 
 class Scene(MovingWorld):
