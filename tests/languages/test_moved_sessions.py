@@ -163,15 +163,29 @@ def test_an_earlier_generation_never_wins(program, cluster, other):
     assert program.call("Grant.Check", grant) is True
 
 
+def test_a_node_that_cannot_confirm_a_claim_says_nothing_about_the_grant(program, cluster):
+    grant = program.call("Lock.Acquire", name := next(NAMES))
+    program.generation = 4
+    program.move(grant)
+    assert program.until(grant)
+    with Api(cluster.nodes[0].grpc_address, secret="") as late:
+        late.open(secret=program.secret, generation=3, claims=[{"held": grant.held, "ticket": grant.ticket}])
+        with pytest.raises(Failed):
+            late.call("Lock.Holder", name)
+        assert not late.ping(grant.held).held
+
+
 def test_calls_that_waited_at_the_previous_node_get_nothing(program, other):
     both = other.together(next(NAMES))
     lock, queue = both.lock("lock"), both.queue("queue")
     grant = lock.acquire()
+    name = f"{lock.together}\x1flock"
+    of_other_tests = count_waiting(other, name)
     program.api.begin("Lock.Acquire", {"name": "lock", "together": lock.together})
     program.api.begin("Queue.Take", {"name": "queue", "together": lock.together})
-    wait_until(lambda: count_waiting(other, f"{lock.together}\x1fqueue") == 2)
+    wait_until(lambda: count_waiting(other, name) == of_other_tests + 2)
     program.move()
-    wait_until(lambda: count_waiting(other, f"{lock.together}\x1fqueue") == 0)
+    wait_until(lambda: count_waiting(other, name) == of_other_tests)
     grant.release()
     queue.offer(1)
     assert (lock.holder(), queue.size()) == (None, 1)

@@ -7,8 +7,9 @@ its group lists it for this session (``router/session/takeover.py``).
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
@@ -33,6 +34,7 @@ from quorate.primitives.wire.limits import PARTITIONS_MAX
 from quorate.router.client.client import Client
 from quorate.router.session.takeover import GrantKey, Takeover
 
+_RETRY_S: Final = 0.1
 _Number = Annotated[int, msgspec.Meta(ge=0)]
 _BY_TOKEN: Final[dict[str, Callable[..., Held]]] = {
     "Grant": Grant,
@@ -133,19 +135,19 @@ class Claims:
     async def settle(self, client: Client, takeover: Takeover, keep: Callable[[list[Rebuilt]], None]) -> None:
         """Passes the grants to ``keep``, each as soon as its groups have answered."""
         driver = client.driver
-        with suppress(QuorateError):
-            await driver.outcome(driver.core.catalog.map(driver.begin()))
+        await _insist(lambda: driver.outcome(driver.core.catalog.map(driver.begin())))
         by_slots: dict[frozenset[int], list[_Claim]] = {}
         for claim in self._claims:
-            parts = claim.ticket.parts if driver.core.shard_map else []
-            slots = frozenset(int(client._locate(part.resolved, part.key)[0]) for part in parts)
+            slots = frozenset(int(client._locate(part.resolved, part.key)[0]) for part in claim.ticket.parts)
             by_slots.setdefault(slots, []).append(claim)
         self._claims = []
 
+        async def probe(slot: int) -> None:
+            await driver.outcome(driver.core.catalog.probe(driver.begin(), slot))
+
         async def settle_some(slots: frozenset[int], claims: list[_Claim]) -> None:
-            with suppress(QuorateError):  # What is not adopted by then is lost.
-                for slot in slots:  # Like any call, it waits until the slot is taken over.
-                    await driver.outcome(driver.core.catalog.probe(driver.begin(), slot))
+            for slot in slots:  # Like any call, a probe waits until its slot is taken over.
+                await _insist(partial(probe, slot))
             rebuilt = [self._rebuild(client, takeover, claim) for claim in claims]
             for claim in claims:
                 if (event := self.pending.pop(claim.number, None)) is not None:
@@ -169,6 +171,18 @@ class Claims:
             driver = client.driver
             driver.core.command(driver.begin(), held._ref, GroupOp.PUT_BACK, [held.token], carry_on=True)
         return Rebuilt(claim.number, held, len(grants) == len(ticket.parts))
+
+
+async def _insist(attempt: Callable[[], Awaitable[object]]) -> None:
+    """Repeats a call until it succeeds. If a claim were given up before its group has answered, that answer
+    would release the grant while the previous node's promise still holds."""
+    while True:
+        try:
+            await attempt()
+        except QuorateError:
+            await trio.sleep(_RETRY_S)
+        else:
+            return
 
 
 def _rebuild_part(client: Client, takeover: Takeover, ticket: _Ticket, part: _Part) -> Held | None:
