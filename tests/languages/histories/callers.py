@@ -59,6 +59,9 @@ class Episode:
         self.numbers = count(1)
         self.keeps = False
         """Whether the first program keeps one grant of each type until it loses it."""
+        self.lost = []
+        """The types whose kept grants did not survive the failure of a direct program's node."""
+        self.slot_moves = 0
         self.is_over = threading.Event()
         self.written = {"map": set(), "value": set()}
         self._events = []
@@ -82,6 +85,8 @@ class Caller:
         self.old = "none"
         self.successes = self.wanted = self.losses = 0
         self.has_kept = False
+        self.until_us = 0
+        """The latest time that was promised for its last grant."""
         self.handle = program.client(type, self.name)
 
     def run(self):
@@ -190,15 +195,15 @@ class Caller:
     def hold(self):
         """A promise counts from before the program was asked, so delays make it shorter and never wrong."""
         op, args = self.choose(GRANTS[self.type])
-        valid_us, until_us = now_us(), 0
+        valid_us, self.until_us = now_us(), 0
         may_keep = self.is_first and not self.has_kept  # A second kept grant would block the rival for ever.
         grant = self.record(op, args, lambda: self.acquire(op, args), lambda grant: grant.token)
         if grant in (None, FAILED):
             return
         try:
             while (asked_us := now_us()) and (left_ns := grant("remaining")):
-                self.successes += not until_us
-                valid_us, until_us = asked_us, max(until_us, asked_us + left_ns // 1000)
+                self.successes += not self.until_us
+                valid_us, self.until_us = asked_us, max(self.until_us, asked_us + left_ns // 1000)
                 time.sleep(0.05)
                 if not (may_keep and self.episode.keeps):
                     end = "resign" if op == "campaign" else "release"
@@ -220,5 +225,5 @@ class Caller:
             name=self.name,
             op="expire",
             args=[grant.token],
-            until_us=until_us,
+            until_us=self.until_us,
         )
