@@ -12,6 +12,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+from tests.compat.former import VERSIONS, take_former_release
 from tests.helpers.archives import unpack
 
 ROOT: Final = Path(__file__).resolve().parents[2]
@@ -24,6 +25,13 @@ def take_former_clients() -> Path:
     folder = ROOT / "build" / f"clients_{COMMIT}"  # Go's build cache only helps if the path stays the same.
     unpack(ARCHIVE, folder)
     return folder / "router" / "languages"
+
+
+def take_clients_of(version: str) -> Path:
+    """Like :func:`take_former_clients`, for a release that has a version number."""
+    folder = ROOT / "build" / f"release_{version}"
+    folder.parent.mkdir(exist_ok=True)
+    return take_former_release(folder, VERSIONS[version]) / "router" / "languages"
 
 
 if __name__ == "__main__":

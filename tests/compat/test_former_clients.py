@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import quorate.testing
-from tests.compat.former_clients import take_former_clients
+from tests.compat.former_clients import take_clients_of, take_former_clients
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S
 from tests.languages.histories.programs import launcher, needs_go
@@ -22,7 +22,11 @@ PROGRAMS = Path(__file__).with_name("clients")
 
 @pytest.fixture(scope="module")
 def clients():
-    return {"older": take_former_clients(), "today": ROOT / "router" / "languages"}
+    return {
+        "older": take_former_clients(),
+        "1.2": take_clients_of("1.2"),
+        "today": ROOT / "router" / "languages",
+    }
 
 
 @pytest.fixture(
@@ -67,8 +71,8 @@ def failed_checks(request, builds, cluster, tmp_path):
     return run
 
 
-@pytest.mark.parametrize("age", ["older", "today"])
-def test_an_older_program_works_with_either_client(failed_checks, age):
+@pytest.mark.parametrize("age", ["older", "1.2", "today"])
+def test_an_older_program_works_with_each_client(failed_checks, age):
     assert not (failed := failed_checks(age, "tour")), "\n".join(failed)
 
 
@@ -98,8 +102,9 @@ def java_declarations(client):
         yield from (f"{name}:{line}" for line in members.replace(" synchronized ", " ").splitlines())
 
 
-def test_every_public_declaration_of_the_older_client_is_unchanged(language, clients):
+@pytest.mark.parametrize("previous", ["older", "1.2"])
+def test_every_public_declaration_of_the_older_client_is_unchanged(language, clients, previous):
     declarations = {"go": go_declarations, "java": java_declarations}[language]
-    older, today = (set(declarations(clients[age] / language)) for age in ("older", "today"))
+    older, today = (set(declarations(clients[age] / language)) for age in (previous, "today"))
     assert len(older) > 1000, "the tool prints another format; adapt this file to it"
     assert not (missing := older - today), "\n".join(sorted(missing))

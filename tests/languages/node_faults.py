@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -24,14 +25,30 @@ def find_ports(pid):
     return {int(row[2].rpartition(":")[2], 16) for row in own}
 
 
-def find_node(cluster, pid):
-    """Waits until a program or a balancer is connected to one node only, and returns that node."""
+def find_peer(by_port, pid):
+    """Waits until a process is connected to only one of these ports, and returns that port's value."""
 
     def connected():
-        ports = find_ports(pid)
-        return [node for node in cluster.nodes if int(node.grpc_address.rpartition(":")[2]) in ports]
+        return [by_port[port] for port in find_ports(pid) & by_port.keys()]
 
-    return wait_until(lambda: len(nodes := connected()) == 1 and nodes[0], state=connected)
+    return wait_until(lambda: len(found := connected()) == 1 and found, state=connected)[0]
+
+
+def find_node(cluster, pid):
+    """Returns the node to which a program or a balancer is connected."""
+    return find_peer({int(node.grpc_address.rpartition(":")[2]): node for node in cluster.nodes}, pid)
+
+
+def is_renewed(grant, timeout_s):
+    """Waits until a program's grant is lost, or has a promise that no node could have made before this call.
+    After a node's failure, such a promise shows that the session has moved."""
+    beyond_s = time.monotonic() + timeout_s
+
+    def outcome():
+        asked_s, left_s = time.monotonic(), grant("remaining") / 1e9
+        return "lost" if not left_s else asked_s + left_s > beyond_s and "renewed"
+
+    return wait_until(outcome) == "renewed"
 
 
 @contextmanager

@@ -6,16 +6,16 @@ import re
 import shutil
 import subprocess
 import zipfile
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from datetime import UTC, datetime
-from uuid import uuid4
 
 import pytest
 
 import quorate.blocking
 import quorate.testing
 from tests.helpers.devprocess import ROOT, Dev, environment, free_port
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.waiting import GUARD_S
+from tests.languages.balancer import needs_nginx, nginx
 from tests.languages.histories.faults import struck
 from tests.languages.histories.programs import go, needs_go
 from tests.languages.jvm import java, needs_java
@@ -117,32 +117,12 @@ def test_reach_fails_once_the_only_node_is_gone(program):
         assert process.wait(GUARD_S) == 0
 
 
-@contextmanager
-def nginx(cluster, folder, change=str):
-    """Runs the manual's configuration, and yields its address."""
-    (text,) = re.findall(r"```nginx\n(.*?)```", (ROOT / "docs/use/languages.md").read_text(), re.DOTALL)
-    address = f"127.0.0.1:{free_port(1)}"
-    text = change(text).replace("listen 7800", f"listen {address}")
-    for number, node in enumerate(cluster.nodes, 1):
-        text = text.replace(f"n{number}:7800", node.grpc_address)
-    for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"):
-        text += f"{kind}_temp_path {folder};"
-    file, pid = folder / f"{uuid4()}.conf", folder / f"{uuid4()}.pid"
-    file.write_text(f"daemon off; master_process off; pid {pid}; events {{}} http {{access_log off; {text}}}")
-    with subprocess.Popen(["nginx", "-e", "stderr", "-c", file]) as process:
-        try:
-            wait_until(pid.exists)  # It writes that file once it listens.
-            yield address
-        finally:
-            process.kill()
-
-
-@pytest.mark.skipif(not shutil.which("nginx"), reason="needs nginx")
+@needs_nginx
 def test_a_balancer_of_calls_is_refused_and_the_remedy_works(cluster, program, tmp_path):
-    with nginx(cluster, tmp_path, lambda text: re.sub(r"hash .*;", "", text)) as address:
-        assert "Let it hash the header quorate-affinity" in run(program, "works", address)
-    with nginx(cluster, tmp_path) as address:
-        assert not run(program, "works", address)
+    with nginx(cluster, tmp_path, lambda text: re.sub(r"hash .*;", "", text)) as balancer:
+        assert "Let it hash the header quorate-affinity" in run(program, "works", balancer.address)
+    with nginx(cluster, tmp_path) as balancer:
+        assert not run(program, "works", balancer.address)
 
 
 @needs_java

@@ -32,6 +32,7 @@ from tests.helpers.devprocess import COMMAND, ROOT, environment
 from tests.helpers.waiting import GUARD_S
 from tests.languages.jvm import java
 
+CLIENTS = ROOT / "router" / "languages"
 TIMEOUT_S = 2
 """Of sessions."""
 needs_go = pytest.mark.skipif(not shutil.which("go"), reason="needs Go")
@@ -60,16 +61,19 @@ class Remote:
         )
 
 
-def go(main, folder):
+def go(main, folder, client=CLIENTS / "go"):
     """Builds the program in the file ``main``, and returns its command."""
     binary = folder / main.stem
-    subprocess.run(["go", "build", "-o", binary, main], cwd=ROOT / "router/languages/go", check=True)
+    subprocess.run(["go", "build", "-o", binary, main], cwd=client, check=True)
     return [binary]
 
 
-def interpreter(language, folder):
+def interpreter(language, folder, clients=CLIENTS):
+    """``clients`` has the folders ``go`` and ``java`` of some release."""
     here = Path(__file__).parent
-    return go(here / "interpreter.go", folder) if language == "go" else java(here / "Interpreter.java")
+    if language == "go":
+        return go(here / "interpreter.go", folder, clients / "go")
+    return java(here / "Interpreter.java", project=clients / "java")
 
 
 def launcher(folder):
