@@ -113,11 +113,13 @@ def test_streams_leave_a_balancer_that_stops(nodes, balancers, connect, is_same_
     later = entries("watch")
     entries("put", "key", "changed")
     assert earlier("next")["value"] == later("next")["value"] == "changed"
-    assert bool(grant("remaining")) == is_same_node
+    if not is_same_node:
+        first.process.wait(GUARD_S)  # It exits once the session has moved away.
+    assert grant("check") is True
 
 
 @pytest.mark.parametrize("is_brief", [True, False])
-def test_a_refusal_costs_no_lock_if_it_is_brief_or_no_other_address_works(
+def test_a_refusal_moves_no_session_if_it_is_brief_or_no_other_address_works(
     nodes, balancers, connect, is_brief
 ):
     first, second = balancers
@@ -131,6 +133,7 @@ def test_a_refusal_costs_no_lock_if_it_is_brief_or_no_other_address_works(
     first.refusing.unlink()
     assert listing.result(GUARD_S) == ["key", "value"]
     assert grant("remaining")
+    assert not is_brief or not (second.folder / "statuses").read_text()
 
 
 @pytest.mark.parametrize("is_late", [False, True])
