@@ -288,3 +288,13 @@ def test_a_node_that_stops_answers_or_returns_every_call():
         program.move(grant).socket.close()
         stopping.wait()
         assert program.until(grant) > clock()
+
+
+def test_a_program_that_half_closes_its_batch_gets_every_call_answered_or_returned(program, other):
+    queue, counter = next(NAMES), next(NAMES)
+    batch = Stream(program.api, "Session.Batch")
+    batch.send(session=program.api.session, calls=[packed("Queue.Take", 1, target={"name": queue})])
+    wait_until(lambda: count_waiting(other, queue))
+    batch.send(True, calls=[packed("Counter.Add", 2, target={"name": counter}, n=1)])
+    assert {one.id: one.repeat for some in batch for one in some.results} == {1: True, 2: False}
+    assert (count_waiting(other, queue), other.counter(counter).get()) == (0, 1)

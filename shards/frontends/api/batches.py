@@ -5,7 +5,8 @@ A new task and cancel scope would cost as much as the call itself, so both serve
 Any call may wait for long, if only because its group is down. So each call begins at once, or is refused.
 
 When the node stops, a session with a secret loses no call. Calls in flight end as usual. Those that wait are
-withdrawn, and like all later ones they get the result ``repeat``.
+withdrawn, and like all later ones they get the result ``repeat``. A program gets the same by half-closing the
+stream of such a session, when it has its own reason to move.
 """
 
 from __future__ import annotations
@@ -69,11 +70,11 @@ class Batch:
         self._written: list[_Result] = []
         """The results of writes, until they are put in order."""
         self._sender: Final = trio.lowlevel.ParkingLot()
-        self._has_ended = self._is_leaving = False
+        self._has_ended = self._is_leaving = self._has_had_calls = False
         self._limit: Final = trio.CancelScope()
 
     def leave(self) -> None:
-        """The node is about to stop: withdraws the calls that wait, and begins no more."""
+        """The session is about to move: withdraws the calls that wait, and begins no more."""
         self._is_leaving = True
         self._limit.relative_deadline = DRAIN_S
         for call in self._calls.values():
@@ -121,7 +122,7 @@ class Batch:
                     await trio.lowlevel.checkpoint()
                 if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
                     await self._exchange.drained()
-                before = len(self._unbegun)
+                before, self._has_had_calls = len(self._unbegun), True
                 for call in request.calls[start : start + SLICE_CALLS]:
                     self._take(call.id, call.method, call.request)
                 added = len(self._unbegun) - before
@@ -131,6 +132,9 @@ class Batch:
                 break
             request = Request.FromString(data)
         self._has_ended = True
+        # An empty stream only probes a balancer, and must not wait for the withdrawals of a takeover.
+        if self._has_had_calls and self._session.moving is not None and not self._is_leaving:
+            self.leave()
         self._sender.unpark()
 
     def _take(self, id: int, path: str, request: bytes) -> None:
