@@ -13,6 +13,9 @@ const (
 	healthTime = time.Second
 	awaitedMax = 64
 	serving    = 1 // The status of a healthy node in grpc.health.v1.
+
+	// A balancer may send a check to the silent node, and grants leave time for only a few rounds.
+	balancerChecks = 4
 )
 
 var errAlarm = errors.New("the node is silent or cut off, and another one serves")
@@ -94,8 +97,10 @@ func (s *session) age(c *connection, passed time.Duration) (time.Duration, bool)
 // findServing returns a connection to the first other node that reports good health, or nil.
 func (l *link) findServing(ctx context.Context, current endpoint) (found *connection) {
 	all := l.resolve(ctx, current)
-	if len(all) > 1 { // A single address may be a balancer, which picks a node for each affinity value.
+	if len(all) > 1 {
 		all = slices.DeleteFunc(all, func(e endpoint) bool { return e == current })
+	} else { // A single address may be a balancer, which picks a node for each affinity value.
+		all = slices.Repeat(all, balancerChecks)
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTime)
 	defer cancel()

@@ -15,6 +15,9 @@ import java.util.stream.Stream;
 
 /** Resolves the URL's host names, and tries their addresses in rounds of a random order. Runs on the loop. */
 final class Addresses {
+    /** A balancer may send a check to the silent node, and grants leave time for only a few rounds. */
+    private static final int BALANCER_CHECKS = 4;
+
     /** {@code name} is HOST:PORT as in the URL. Without an {@code ip}, gRPC resolves it, or says why not. */
     record Address(String name, InetAddress ip) {
         String host() { return name.substring(0, name.lastIndexOf(':')); }
@@ -80,10 +83,11 @@ final class Addresses {
 
     int count() { return all().size(); }
 
-    /** All other addresses, or else this one, which may be a balancer's. */
+    /** All other addresses, or else this one several times, since it may be a balancer's. */
     CompletableFuture<List<Address>> besides(Address own) {
         return resolve().thenApply(all -> {
-            if (all.size() > 1) all.remove(own);
+            if (all.size() == 1) return Collections.nCopies(BALANCER_CHECKS, all.get(0));
+            all.remove(own);
             return all;
         });
     }
