@@ -204,6 +204,30 @@ def test_a_leader_keeps_its_term_when_its_node_is_killed_frozen_or_cut_off(setup
         check_leads(term, python, f"the end of {how}")
 
 
+@needs_nginx
+def test_a_session_that_the_hash_sends_to_another_node_fails_no_call(start, tmp_path, stack):
+    """That happens when nginx uses a restarted node again. Here a file switches between two nodes."""
+    switch = tmp_path / "switch"
+    cluster = stack.enter_context(quorate.testing.cluster(2, groups=2, grpc=True))
+    first, second = (f"grpc_pass grpc://{node.grpc_address};" for node in cluster.nodes)
+
+    def change(text):
+        return re.sub(
+            "grpc_pass .*", f"if (-f {switch}) {{ {second} }} {first}", text[text.index("server {") :]
+        )
+
+    balancer = stack.enter_context(nginx(cluster, tmp_path, change))
+    client = start(f"quorate+grpc://{balancer.address}").client
+    term, taking = client("election", "leader")("stand"), client("queue", "idle").begin("take")
+    with calling(client):
+        for flip, node in [(switch.touch, cluster.nodes[1]), (switch.unlink, cluster.nodes[0])]:
+            flip()
+            wait_until(lambda node=node: find_node(cluster, balancer.pid) is node)
+    client("queue", "idle")("offer", "element")
+    assert taking.result(GUARD_S) == "element"
+    check_leads(term, stack.enter_context(cluster.blocking_client()), "the moves")
+
+
 def test_a_new_token_of_the_same_user_keeps_the_term(start, tmp_path, stack):
     site, new = Secured(tmp_path, stack), tmp_path / "new.token"
     term = start(site.grpc_url).client("election", "leader")("stand")

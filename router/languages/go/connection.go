@@ -27,7 +27,7 @@ type connection struct {
 	pings, batch grpc.ClientStream
 	ctx          context.Context // Ends when the connection is given up.
 	cancel       context.CancelCauseFunc
-	isLeaving    atomic.Bool // The node stops, and takes no more calls.
+	isLeaving    atomic.Bool // The node stops or the session must move, so no more calls are sent.
 	alarm        alarm
 
 	carriers carriers
@@ -140,11 +140,25 @@ func (c *connection) fail(cause error) {
 
 var errLeft = errors.New("the node has stopped")
 
-// leave stops sending calls to a node that stops. The node ends the batch after its last result.
+// leave stops sending calls to a node, because it stops or the session must move. The node ends the batch
+// after its last result.
 func (s *session) leave(c *connection) {
 	if !c.isLeaving.Swap(true) {
 		time.AfterFunc(min(leaveTime, s.link.SessionTimeout/3), func() { c.cancel(errLeft) })
 		wake(s.sendNow)
+	}
+}
+
+// reroute gives up a connection whose new streams do not find the session. Its batch may still work, so a
+// session that can move first waits for the results of its calls.
+func (s *session) reroute(c *connection, cause error) {
+	s.mu.Lock()
+	isMovable := s.isMovable
+	s.mu.Unlock()
+	if isMovable {
+		s.leave(c)
+	} else {
+		c.fail(cause)
 	}
 }
 

@@ -54,7 +54,7 @@ func (f *feed) next() (data []byte, err error) {
 		}
 		f.stop()
 		if f.stream = nil; isUnknownSession(err) && f.via != nil { // Also if a balancer now sends its calls to another node.
-			f.via.fail(err)
+			f.session.reroute(f.via, err)
 		}
 		if f.link.ctx.Err() != nil {
 			return nil, errClosed

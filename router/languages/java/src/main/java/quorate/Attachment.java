@@ -40,7 +40,7 @@ final class Attachment {
     String id;
     /** Whether it has become ready for calls. */
     boolean isOpen;
-    /** Whether the node has said that it stops. */
+    /** Whether it only waits for its last results, because the node stops or the session must move. */
     private boolean isLeaving;
     private int probes;
     private Quorate.State state;
@@ -197,6 +197,12 @@ final class Attachment {
         var third = link.timeout.dividedBy(3);
         link.unless(disconnected, third.compareTo(LEAVE_TIME) < 0 ? third : LEAVE_TIME,
             () -> fail("the node is stopping"));
+    }
+
+    /** A balancer now sends new streams to another node. The batch may still deliver its results. */
+    void misrouted(QuorateException error) {
+        if (session.isMovable && isUsable()) leave();
+        else broke(error);
     }
 
     /** Whether the service has refused a call since it does not have its session. */

@@ -47,8 +47,8 @@ final class Feed implements Order.Entrant {
         in.feeds.add(this);
         call = in.stream(carrier, request.path, WINDOW, this::received, error -> {
             if (!hasResponse && !isOver) in.carriers.report(carrier, error);
-            // A balancer now sends the session's calls to another node, or its token was just revoked.
-            if (Attachment.isUnknown(error) || error instanceof UnauthenticatedException) in.broke(error);
+            if (Attachment.isUnknown(error)) in.misrouted(error);
+            else if (error instanceof UnauthenticatedException) in.broke(error); // Its token is revoked.
             end(error);
         });
         call.sendMessage(request.bytes(in.id));
