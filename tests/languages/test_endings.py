@@ -39,7 +39,9 @@ def given_up(kind):
     return {(*READS, *STREAMS): f"{kind} safe", WRITES: f"{kind} ambiguous", (*TAKES, "transaction"): UNKNOWN}
 
 
-LOST = {READS: "result", (*WRITES, *TAKES, "transaction"): UNKNOWN, STREAMS: "Unavailable safe"}
+LOST = {(*READS, *STREAMS): "result", (*WRITES, *TAKES, "transaction"): UNKNOWN}
+MOVED = {("release", "acquire"): f"result, {UNKNOWN}"}
+"""A killed node may be back in time to take a direct session over. The client then repeats these calls."""
 CLOSING = {(*READS, *STREAMS): CLOSED, (*WRITES, *TAKES, "transaction"): UNKNOWN}
 TABLE = {
     "well": {
@@ -95,7 +97,7 @@ def wrong_endings(scene, mishap, row, language):
         for calls in scene.calls:
             for kind, future in calls.futures.items():
                 cells[f"{kind}, {calls.form}"] = future, allowed(row, kind, language, calls.form)
-        collect([cell for cell, (_, ends) in cells.items() if ends != ["result"]])
+        collect([cell for cell, (_, ends) in cells.items() if "result" not in ends])
     for calls in scene.calls:
         calls.feed()
     collect(cells.keys() - ended.keys())
@@ -123,7 +125,8 @@ def test_every_call_ends_as_the_table_says_and_leaks_nothing(language, way, serv
             name = f"{language} {way} {mishap.__name__}"
             scene = mishaps.Scene(dev, python, program, way, FORMS[language], name)
             began = time.monotonic()
-            wrong += wrong_endings(scene, mishap, row, language)
+            moved = MOVED if (way, mishap) == ("nodes", mishaps.killed_service) else {}
+            wrong += wrong_endings(scene, mishap, row | moved, language)
             for calls in scene.calls:
                 calls.end()
             wait_for_base(program, Counter() if row is CLOSING else base)
