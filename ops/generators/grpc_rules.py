@@ -372,7 +372,8 @@ MESSAGES: Final = (
                 "repeat",
                 "bool",
                 doc=(
-                    "The node is leaving, and the call has had no effect. Send it again in the next session. "
+                    "The node is leaving, or the program has ended its side of the batch. The call has had "
+                    "no effect, so send it again in the next session. "
                     "Only sessions with a `secret` get this."
                 ),
             ),

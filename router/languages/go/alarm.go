@@ -44,8 +44,9 @@ func (a *alarm) answer(sent int64) {
 	a.awaited = slices.DeleteFunc(a.awaited, func(p awaitedPing) bool { return p.sent <= sent })
 }
 
+// firstAlarmTime grows with a long timeout, so that a program can put up with a node that is only busy.
 func (l *link) firstAlarmTime() time.Duration {
-	return min(max(l.SessionTimeout/5, time.Second), 2*time.Second)
+	return max(time.Second, min(l.SessionTimeout/5, 2*time.Second), l.SessionTimeout/10)
 }
 
 // watchPings gives the connection up if its pings get no sound answer, but only for a node that serves.

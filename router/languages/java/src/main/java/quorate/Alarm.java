@@ -29,7 +29,8 @@ final class Alarm {
     Alarm(Link link) {
         this.link = link;
         timeout = Clock.micros(link.timeout);
-        delay = usualDelay = Math.max(1_000_000, Math.min(2_000_000, timeout / 5));
+        // It grows with a long timeout, so that a program can put up with a node that is only busy.
+        delay = usualDelay = Math.max(Math.max(1_000_000, timeout / 10), Math.min(2_000_000, timeout / 5));
     }
 
     void pinged(Attachment attachment, long clock) {
