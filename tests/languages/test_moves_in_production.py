@@ -228,13 +228,34 @@ def test_a_session_that_the_hash_sends_to_another_node_fails_no_call(start, tmp_
     check_leads(term, stack.enter_context(cluster.blocking_client()), "the moves")
 
 
-def test_a_new_token_of_the_same_user_keeps_the_term(start, tmp_path, stack):
+def test_a_new_token_of_the_same_user_fails_no_call_and_ends_no_term(start, tmp_path, stack):
+    site, new = Secured(tmp_path, stack), tmp_path / "new.token"
+    client = start(site.grpc_url).client
+    term, taking = client("election", "leader")("stand"), client("queue", "idle").begin("take")
+
+    def list_holders():
+        group = site.python.admin("primitive-info", "leader")["partitions"][0]["group"]
+        return {one["id"] for one in site.python.admin("sessions", group, 0)["sessions"] if one["holdings"]}
+
+    with calling(client):
+        for _ in range(2):
+            previous, before = site.token.read_text().split("_")[1], list_holders()
+            site.administer(f"token create bob --file {new}")
+            new.replace(site.token)
+            wait_until(lambda before=before: list_holders() - before)
+            site.administer(f"token revoke {previous}")
+            check_leads(term, site.python, "the revocation")
+    client("queue", "idle")("offer", "element")
+    assert taking.result(GUARD_S) == "element"
+
+
+def test_a_token_that_is_revoked_just_before_its_replacement_ends_no_term(start, tmp_path, stack):
     site, new = Secured(tmp_path, stack), tmp_path / "new.token"
     term = start(site.grpc_url).client("election", "leader")("stand")
     previous = site.token.read_text().split("_")[1]
     site.administer(f"token create bob --file {new}")
-    new.replace(site.token)
     site.administer(f"token revoke {previous}")
+    new.replace(site.token)
     for _ in range(2):  # A node ends the sessions of a revoked token a little later.
         check_leads(term, site.python, "the revocation")
 

@@ -62,7 +62,7 @@ type Config struct {
 	// QUORATE_PROXY_SECRET or the file that QUORATE_PROXY_SECRET_FILE names.
 	Proxy, ProxySecret string
 	// Identifies the user, except to a proxy that runs already. Default: the URL's token_file, QUORATE_TOKEN,
-	// or the file that QUORATE_TOKEN_FILE names. Files are read again for each connection.
+	// or the file that QUORATE_TOKEN_FILE names. The client changes to a new token in a file within a second.
 	Token string
 	// Permits sending the token to another host without TLS.
 	PlaintextToken bool

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,9 @@ import (
 const (
 	probes    = 8               // A balancer that picks one of two nodes at random passes them once in 256 times.
 	leaveTime = 3 * time.Second // For so long, a node that stops finishes calls and listings.
+	tokenTime = time.Second     // Between two reads of the token's file.
+
+	authorization = "authorization"
 )
 
 // connection links a session to one node or proxy, with a stream for pings and one for calls.
@@ -159,6 +163,23 @@ func (s *session) reroute(c *connection, cause error) {
 		s.leave(c)
 	} else {
 		c.fail(cause)
+	}
+}
+
+// watchToken moves the session in order once the token's file has another token. If it stayed until the old one
+// is revoked, its writes in flight would fail.
+func (s *session) watchToken(c *connection) {
+	shown, _ := metadata.FromOutgoingContext(c.ctx)
+	for s.link.bearer == "" && s.link.bearerFile != "" && c.isUsable() {
+		pause(c.ctx, tokenTime)
+		// An unreadable file is reported when a connection needs it.
+		if now, err := s.link.headers(); err == nil && !slices.Equal(now[authorization], shown[authorization]) {
+			s.mu.Lock()
+			if s.isMovable {
+				s.leave(c)
+			}
+			s.mu.Unlock()
+		}
 	}
 }
 

@@ -117,7 +117,7 @@ func (r *route) headers() (_ metadata.MD, err error) {
 		return nil, unreadableCredentials(err)
 	}
 	if text := strings.TrimSpace(string(bearer)); text != "" {
-		headers.Set("authorization", "Bearer "+text)
+		headers.Set(authorization, "Bearer "+text)
 	}
 	return headers, nil
 }

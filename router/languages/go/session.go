@@ -85,6 +85,7 @@ func (s *session) serve(c *connection) {
 	tasks.Go(func() { s.sendCalls(c) })
 	if s.link.isDirect {
 		tasks.Go(func() { s.watchPings(c) })
+		go s.watchToken(c) // Nothing waits for it, since a read of the file may hang.
 	}
 	select {
 	case <-c.ctx.Done():

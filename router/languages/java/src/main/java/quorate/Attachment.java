@@ -33,6 +33,7 @@ final class Attachment {
     private final Future<?> ticker;
     private Session session;
     private Batch batch;
+    private Future<?> tokenCheck = CompletableFuture.completedFuture(null);
     private long until;
     /** Once it is over, all that its pings and its batch still deliver is ignored. */
     boolean isOver;
@@ -108,6 +109,19 @@ final class Attachment {
         ping();
         carriers.closeUnused();
         if (batch != null) batch.tick(period);
+        checkToken();
+    }
+
+    /** Moves to a new token in order. Once the old one is revoked, the writes in flight would fail. */
+    private void checkToken() {
+        if (!link.endpoints.hasTokenFile() || !session.isMovable || !tokenCheck.isDone()) return;
+        tokenCheck = CompletableFuture.runAsync(() -> {
+            if (link.endpoints.hasNewToken(connection)) link.loop.execute(this::leaveIfUsable);
+        }, link.threads.chores);
+    }
+
+    private void leaveIfUsable() {
+        if (isUsable()) leave();
     }
 
     void ping() {
@@ -199,8 +213,8 @@ final class Attachment {
             () -> fail("the node is stopping"));
     }
 
-    /** A balancer now sends new streams to another node. The batch may still deliver its results. */
-    void misrouted(QuorateException error) {
+    /** New streams reach another node, or their token is revoked. The batch may still deliver its results. */
+    void refused(QuorateException error) {
         if (session.isMovable && isUsable()) leave();
         else broke(error);
     }

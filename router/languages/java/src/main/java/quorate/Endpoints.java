@@ -97,8 +97,7 @@ final class Endpoints {
     Connection connect(Threads threads, Address wanted) {
         try {
             var address = child == null ? wanted : new Address(child.address(), null);
-            String shown = secret != null || secretFile == null
-                ? secret : new String(Tls.read(secretFile), UTF_8).strip();
+            String shown = secret != null || secretFile == null ? secret : readSecret();
             if (isDirect && "".equals(shown)) {
                 throw QuorateException.invalid(
                     secretFile + " is empty: `quorate token create` makes a token");
@@ -108,6 +107,20 @@ final class Endpoints {
             throw QuorateException.invalid("the credentials cannot be read: " + error).because(error);
         } catch (IOException error) {
             throw new UnavailableException(error.toString(), Retry.SAFE).because(error);
+        }
+    }
+
+    private String readSecret() throws IOException { return new String(Tls.read(secretFile), UTF_8).strip(); }
+
+    boolean hasTokenFile() { return isDirect && secret == null && secretFile != null; }
+
+    /** Blocks. An unreadable or empty file has none: the next connection reports that. */
+    boolean hasNewToken(Connection current) {
+        try {
+            String found = readSecret();
+            return !found.isEmpty() && !found.equals(current.secret());
+        } catch (IOException unreadable) {
+            return false;
         }
     }
 

@@ -47,9 +47,10 @@ final class Feed implements Order.Entrant {
         in.feeds.add(this);
         call = in.stream(carrier, request.path, WINDOW, this::received, error -> {
             if (!hasResponse && !isOver) in.carriers.report(carrier, error);
-            if (Attachment.isUnknown(error)) in.misrouted(error);
-            else if (error instanceof UnauthenticatedException) in.broke(error); // Its token is revoked.
-            end(error);
+            // The next attachment reads the token's file again.
+            boolean isRevoked = error instanceof UnauthenticatedException;
+            if (isRevoked || Attachment.isUnknown(error)) in.refused(error);
+            end(isRevoked ? Streams.unavailable(carrier, "the session's token is no longer valid") : error);
         });
         call.sendMessage(request.bytes(in.id));
         if (request.mode != Request.Mode.PULL) call.halfClose();
