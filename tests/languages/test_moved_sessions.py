@@ -290,6 +290,21 @@ def test_a_node_that_stops_answers_or_returns_every_call():
         assert program.until(grant) > clock()
 
 
+def test_a_node_that_stops_reports_no_loss_to_a_program_that_is_late():
+    with quorate.testing.cluster(groups=1, grpc=True) as cluster, ExitStack() as stack:
+        program = Program(cluster.nodes, stack)
+        grants = [program.call("Lock.Acquire", next(NAMES)) for _ in range(20)]
+        assert all(map(program.until, grants))
+        cluster.nodes[0].stop().wait()
+        promised = []
+        with suppress(Failed, OSError):
+            for promise in program.api.pings:
+                promised += promise.held_until
+        assert all(promised)
+        program.move(*grants).socket.close()
+        assert all(map(program.until, grants))
+
+
 def test_a_program_that_half_closes_its_batch_gets_every_call_answered_or_returned(program, other):
     queue, counter = next(NAMES), next(NAMES)
     batch = Stream(program.api, "Session.Batch")

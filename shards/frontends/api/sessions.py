@@ -382,8 +382,10 @@ class Session:
                     await dropped.wait()
                 finally:
                     if not dropped.is_set():
-                        hold.is_lost = True
-                        self._promise([number])
+                        # A service that stops cancels this block too, but the grant can move.
+                        if held._is_taken_away or not held.remaining():
+                            hold.is_lost = True
+                            self._promise([number])
                         await self._until_let_go(dropped)
                     if not held.remaining() and not held.lost:
                         held.abandon()  # The queue counts the attempt of a task that has timed out.
