@@ -134,6 +134,10 @@ class Proxy:
         """Never, for the same reason."""
         return False
 
+    def misses_leader(self, group: GroupId) -> bool:
+        """Never, for the same reason."""
+        return False
+
 
 async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool) -> None:
     """Serves at a listening socket, which stays open."""

@@ -16,6 +16,7 @@ from quorate.shards.storage.store.rocks import RocksStore
 from quorate.shards.storage.store.space import DiskSpace
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.languages.api import Api
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults"), pytest.mark.interpreted]
 
@@ -47,7 +48,13 @@ def probes():
 
 
 @pytest.fixture
-def urls(cut, probes, tmp_path):
+def api():
+    """The address of n1's gRPC API."""
+    return f"127.0.0.1:{free_port(1)}"
+
+
+@pytest.fixture
+def urls(cut, probes, api, tmp_path):
     """Three nodes in this process. n1 leads group 0 and group 1, and n2 group 2."""
     port = free_port(3)
     peers = {f"n{at + 1}": f"127.0.0.1:{port + 100 + at}" for at in range(3)}
@@ -61,6 +68,7 @@ def urls(cut, probes, tmp_path):
                         data=tmp_path / name,
                         listen=address,
                         health=probes[name],
+                        grpc=api if name == "n1" else None,
                         cluster=peers,
                         groups=3,
                     )
@@ -116,6 +124,19 @@ def test_a_new_client_finds_a_node_that_reaches_the_leader(cut, urls, leaders_st
     wait_for_the_cut(urls[0])
     with connect(urls[0]) as client:
         assert client.counter(groups[2]).get(timeout=GUARD_S) == 1
+
+
+def test_a_grpc_program_is_sent_elsewhere_only_if_it_needs_a_leader_behind_the_cut(
+    cut, urls, api, leaders_stay
+):
+    with connect(urls[2]) as client:
+        names = [f"lock {number}" for number in range(30)]
+        groups = {client.lock(name).acquire().release() and group_of(client, name): name for name in names}
+    with Api(api, secret="") as near, Api(api, secret="") as far:
+        held = [one.open().call("Lock.Acquire", groups[at]).held for one, at in ((near, 1), (far, 2))]
+        cut.update(("n1", "n2"))
+        assert "no leader of group 2" in wait_until(lambda: far.ping(held[1]).trouble)
+        assert not near.ping(held[0]).trouble
 
 
 def group_of(client, name):

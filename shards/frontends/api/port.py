@@ -93,6 +93,14 @@ class GrpcPort:
         majority of the cluster, the loss of a group's quorum looks the same from every node."""
         return self._is_in_minority() and not self._reaches(group)
 
+    def misses_leader(self, group: GroupId) -> bool:
+        """Whether the node reaches a majority of a group, but no leader, as at the end of a cut link."""
+        engine = self._engine
+        state, driver = engine.cluster, engine.groups.get(group)
+        if state is None or driver is None or driver.is_sidelined or driver.replica.has_leader:
+            return False
+        return not lacks_quorum(state, group, engine.node, engine.forwarding.working_peers)
+
     def _is_in_minority(self) -> bool:
         system = self._engine.groups.get(SYSTEM_GROUP)
         # A sidelined node reaches a majority, and forwards calls. Programs that left would lose their locks.

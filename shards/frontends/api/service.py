@@ -78,6 +78,9 @@ class Place(Protocol):
     def is_cut_off(self, group: GroupId) -> bool:
         """Whether programs that need this group should go elsewhere."""
 
+    def misses_leader(self, group: GroupId) -> bool:
+        """Whether the group may have a leader that only other nodes hear."""
+
 
 class Service:
     """All sessions at one place."""
@@ -202,7 +205,7 @@ class Service:
                         sound_s = trio.current_time()
                     elif trio.current_time() - sound_s >= settings.timeout_ms / 1000:
                         raise Unavailable(trouble)  # Its leases in the lost groups have run out anyway.
-                    session.ping(ping.clock, ping.held, trouble)
+                    session.ping(ping.clock, ping.held, trouble or self._doubt_of(session))
                     if (data := await exchange.receive()) is None:
                         return
                     ping = parse(data)
@@ -250,6 +253,11 @@ class Service:
         if not lost:
             return ""
         return f"the node has no contact with a majority of the cluster, or of {name_groups(lost).lower()}"
+
+    def _doubt_of(self, session: Session) -> str:
+        """Why a program may be better off elsewhere. Leaders leave a cut link too late for its leases."""
+        unheard = sorted(filter(self._place.misses_leader, session.needed_groups()))
+        return f"the node hears no leader of {name_groups(unheard).lower()}" if unheard else ""
 
     # --- Calls ----------------------------------------------------------------------------------------
 
