@@ -15,6 +15,7 @@ from quorate.primitives.errors import (
     SessionLost,
     Unavailable,
 )
+from quorate.primitives.host.takeovers import SUPERSEDED
 from quorate.primitives.wire.codec import TYPE_ADVICE
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.messages import SCHEMA, encode
@@ -76,6 +77,10 @@ def described(error: BaseException) -> dict[str, Any]:
     text = str(error).removesuffix(TYPE_ADVICE)[:TEXT_CHARS_MAX]  # Only Python can follow that advice.
     if isinstance(error, ClientClosed):  # The call was not sent.
         return {"kind": "SessionLost", "message": _NO_SESSION, "retry": Retry.SAFE}
+    if isinstance(error, PermissionDenied) and text.startswith(SUPERSEDED.decode()):
+        # A stream of the previous node has not ended yet. Its program continues it at the next.
+        retry = Retry.AMBIGUOUS if error.retry == Retry.AMBIGUOUS else Retry.SAFE
+        return {"kind": "SessionLost", "message": text, "retry": retry}
     if isinstance(error, LookupError):
         return {"kind": "NotFound", "message": f"not found: {text}", "retry": Retry.NEVER}
     if not isinstance(error, QuorateError):
