@@ -245,6 +245,8 @@ async def _leave(parts: Parts, servers: Servers, serving: trio.CancelScope) -> N
         await trio.sleep_forever()
     finally:
         with trio.CancelScope(shield=True):
+            if servers.grpc is not None and parts.engine.forwarding.connected_peers:
+                await servers.grpc.finish_waits()
             async with trio.open_nursery() as nursery:
                 for port in servers.grpc_ports:
                     nursery.start_soon(port.leave)

@@ -33,6 +33,7 @@ class Servers:
     def __init__(self, parts: Parts) -> None:
         config = parts.resources.config
         grpc = None if config.grpc is None else _grpc_api(parts)
+        self.grpc: Final = grpc
         self.measured: Final = _measured(parts, grpc)
         self.by_endpoint: Final = dict(_http_servers(parts, self.measured))
         self.gateways: Final[list[Gateway]] = []

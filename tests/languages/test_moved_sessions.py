@@ -10,6 +10,7 @@ import pytest
 from cbor2 import dumps
 
 import quorate.testing
+from quorate.ops.cli.app import run
 from tests.helpers.waiting import wait_until
 from tests.languages.api import Api, Failed, Stream, clock, packed
 
@@ -151,6 +152,19 @@ def test_the_previous_node_can_neither_write_nor_release_nor_end_the_session(pro
     assert program.call("Grant.Check", grant) is True
 
 
+def test_a_consumer_at_the_previous_node_is_told_to_continue_elsewhere(program, other):
+    other.log(name := next(NAMES)).append_many([1, 2])
+    entries = program.api.begin("Log.Consume", name, consumer="reader")
+    next(entries)
+    program.move()
+    program.call("Log.Info", name)
+    with pytest.raises(Failed) as raised:
+        while True:  # Only saving its position shows the node that it is fenced.
+            other.log(name).append(3)
+            next(entries.send())
+    assert (raised.value.error.kind, raised.value.error.retry) == ("SessionLost", "safe")
+
+
 def test_an_earlier_generation_never_wins(program, cluster, other):
     grant = program.call("Lock.Acquire", name := next(NAMES))
     program.generation = 4
@@ -288,6 +302,46 @@ def test_a_node_that_stops_answers_or_returns_every_call():
         program.move(grant).socket.close()
         stopping.wait()
         assert program.until(grant) > clock()
+
+
+def test_a_node_that_stops_serves_a_session_until_its_message_has_a_reply():
+    """The program is its own member, so it must still receive and acknowledge."""
+    with quorate.testing.cluster(groups=1, grpc=True) as cluster, ExitStack() as stack:
+        program, idle = Program(cluster.nodes, stack), Program(cluster.nodes, stack)
+        member = program.call("Group.Join", "group", id=dumps("self"))
+        batch, idle_batch = (Stream(one.api, "Session.Batch") for one in (program, idle))
+        idle_batch.send(session=idle.api.session, calls=[packed("Counter.Get", 1, target={"name": "sum"})])
+        next(idle_batch)
+
+        def send(id):
+            call = packed("Group.SendAny", id, target={"name": "group"}, value=dumps(id))
+            batch.send(session=program.api.session, calls=[call])
+
+        send(1)
+        message = program.call("Membership.Receive", member)
+        stopping = cluster.nodes[0].stop()
+        assert next(idle.api.pings).is_leaving
+        send(2)
+        assert not program.api.ping(member.held).is_leaving
+        assert program.call("Membership.Acknowledge", member, message=message.number, reply=dumps(0))
+        assert next(program.api.pings).is_leaving
+        results = {one.id: one for some in batch.send(True) for one in some.results}
+        assert (results[1].HasField("error"), results[2].repeat) == (False, True)
+        stack.close()
+        stopping.wait()
+
+
+def test_a_node_that_is_being_removed_returns_the_calls_of_its_programs():
+    with ExitStack() as stack:
+        stack.enter_context(suppress(quorate.StartError))  # The cluster reports the removed node at its end.
+        cluster = stack.enter_context(quorate.testing.cluster(4, groups=2, grpc=True))
+        program, other = Program(cluster.nodes, stack), stack.enter_context(cluster.blocking_client())
+        batch = Stream(program.api, "Session.Batch")
+        batch.send(session=program.api.session, calls=[packed("Queue.Take", 1, target={"name": "mail"})])
+        wait_until(lambda: count_waiting(other, "mail"))
+        code = run(["member", "remove", "n1", "--url", cluster.url])
+        promise, (result,) = next(program.api.pings), next(batch).results
+    assert (code, promise.is_leaving, result.repeat) == (0, True, True)
 
 
 def test_a_node_that_stops_reports_no_loss_to_a_program_that_is_late():

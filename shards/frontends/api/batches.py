@@ -7,6 +7,9 @@ Any call may wait for long, if only because its group is down. So each call begi
 When the node stops, a session with a secret loses no call. Calls in flight end as usual. Those that wait are
 withdrawn, and like all later ones they get the result ``repeat``. A program gets the same by half-closing the
 stream of such a session, when it has its own reason to move.
+
+A *bound wait*, such as a message's for its reply, cannot be returned. So before a node stops, a session with
+one stays until it has ended, and is served as usual. Only its new messages are held back, to be returned.
 """
 
 from __future__ import annotations
@@ -37,8 +40,8 @@ MESSAGE_BYTES: Final = 256 * 1024
 DRAIN_S: Final = 2.0
 """When the node stops, calls in flight may take this long."""
 _LOOK_S: Final = 0.01
-_STOPPING: Final = "the node is about to stop"
-_REPEAT: Final = described(Unavailable(_STOPPING))
+STOPPING: Final = "the node is about to stop"
+_REPEAT: Final = described(Unavailable(STOPPING))
 Request: Final = class_of("SessionServiceBatchRequest")
 _Response: Final = class_of("SessionServiceBatchResponse")
 _Result = tuple[int, bytes, dict[str, Any] | None]
@@ -47,12 +50,12 @@ _id_of: Final = itemgetter(0)
 
 
 class _Call:
-    __slots__ = ("id", "invoker", "is_given_up", "is_moved", "request", "scope")
+    __slots__ = ("id", "invoker", "is_given_up", "is_held_back", "is_moved", "request", "scope")
 
     def __init__(self, id: int, invoker: Invoker, request: bytes) -> None:
         self.id, self.invoker, self.request = id, invoker, request
         self.scope: trio.CancelScope | None = None
-        self.is_given_up = self.is_moved = False
+        self.is_given_up = self.is_moved = self.is_held_back = False
 
 
 class Batch:
@@ -70,15 +73,23 @@ class Batch:
         self._written: list[_Result] = []
         """The results of writes, until they are put in order."""
         self._sender: Final = trio.lowlevel.ParkingLot()
-        self._has_ended = self._is_leaving = self._has_had_calls = False
+        self._has_ended = self._is_leaving = self._has_had_calls = self._must_leave = False
+        self.bound_waits = 0
         self._limit: Final = trio.CancelScope()
+
+    def leave_after_waits(self) -> None:
+        """Sends the program to another node as soon as it has no bound wait."""
+        self._must_leave = True
+        if not self.bound_waits and not self._is_leaving:
+            self._session.leave()
+            self.leave()
 
     def leave(self) -> None:
         """The session is about to move: withdraws the calls that wait, and begins no more."""
         self._is_leaving = True
         self._limit.relative_deadline = DRAIN_S
         for call in self._calls.values():
-            if call.invoker.is_idle_wait and not call.is_given_up:
+            if (call.invoker.is_idle_wait or call.is_held_back) and not call.is_given_up:
                 call.is_moved = True
                 self._give_up(call)
 
@@ -98,7 +109,7 @@ class Batch:
             while self._is_leaving and any(group.is_withdrawing for group in groups.values()):  # noqa: ASYNC110
                 await trio.sleep(_LOOK_S)
         if self._limit.cancelled_caught:
-            raise Unavailable(_STOPPING)
+            raise Unavailable(STOPPING)
 
     async def _answer_writes(self) -> None:
         """Answers the writes to a partition in the order in which they took effect, if their ids ascend.
@@ -159,6 +170,9 @@ class Batch:
         call = self._calls[id] = _Call(id, invoker, request)
         self._bytes += len(request) + CALL_BYTES
         self._unbegun.append(call)
+        if invoker.is_bound_wait:
+            call.is_held_back = self._must_leave and invoker.is_message
+            self.bound_waits += not call.is_held_back
 
     @staticmethod
     def _give_up(call: _Call) -> None:
@@ -187,10 +201,13 @@ class Batch:
                     if call.is_given_up:  # Its outcome came first, but the scope is used up.
                         break
             if scope.cancelled_caught:
-                error_of_call = cancelled(is_undone=call.invoker.is_undone, outage=self._session.outage())
+                is_undone = call.invoker.is_undone or call.is_held_back
+                error_of_call = cancelled(is_undone=is_undone, outage=self._session.outage())
                 self._finish(call, b"", _REPEAT if call.is_moved else error_of_call)
 
     def _run(self, call: _Call) -> Awaitable[bytes]:
+        if call.is_held_back:
+            return trio.sleep_forever()  # noqa: ASYNC105
         return call.invoker.answer(self._session, call.invoker.parse(call.request))
 
     def _finish(self, call: _Call, response: bytes, error: dict[str, Any] | None = None) -> None:
@@ -203,6 +220,10 @@ class Batch:
             if not self._written:
                 self._sender.unpark()
             self._written.append((call.id, response, error))
+        if call.invoker.is_bound_wait and not call.is_held_back:
+            self.bound_waits -= 1
+            if self._must_leave:
+                self.leave_after_waits()
 
     def _answer(self, id: int, response: bytes, error: dict[str, Any] | None) -> None:
         if not self._response_bytes:

@@ -47,6 +47,9 @@ class Invoker:
         )
         self.is_idle_wait: Final = waits_to_take or self.name.startswith("wait_for")
         """Whether it may wait for long, and another node can as well wait instead."""
+        self.is_message: Final = service.name == "Group" and self.name.startswith("send")
+        self.is_bound_wait: Final = self.is_message or (service.name, self.name) == ("Round", "leave")
+        """Whether it waits for other programs after it has had an effect, so that it cannot change nodes."""
         self._is_of_holder: Final = method.name == "complete_many" or (
             method.kind == "plain" and (service.target == "HeldTarget" or service.name == "KvLease")
         )

@@ -30,7 +30,10 @@ from quorate.shards.frontends.gate.gate import NO_NEWS
 from quorate.shards.frontends.gate.on_behalf import dial_for
 from quorate.shards.frontends.grpc.port import Port
 from quorate.shards.frontends.monitoring.measured import ApiCounts
+from quorate.shards.replica.system.state import NodeState
 from quorate.shards.runtime.process.listeners import Listeners
+
+_REMOVAL_S: Final = 0.1
 
 
 class GrpcPort:
@@ -65,7 +68,23 @@ class GrpcPort:
             await self._ready.wait()
         async with trio.open_nursery() as nursery:
             await nursery.start(self._service.run)
+            nursery.start_soon(self._follow_removal)
             await self.port.run(listeners)
+
+    async def _follow_removal(self) -> None:
+        """Sends programs away while the node hands its replicas over. Once removed, it exits at once."""
+        while True:
+            await trio.sleep(_REMOVAL_S)
+            state, service = self._engine.cluster, self._service
+            member = None if state is None else state.members.get(self._engine.node)
+            is_leaving = member is not None and member.state == NodeState.LEAVING
+            service.is_being_removed = is_leaving and self.can_move_sessions()
+            if service.is_being_removed:
+                service.send_away()
+
+    async def finish_waits(self) -> None:
+        """Call it before the node stops, while it still serves."""
+        await self._service.finish_waits()
 
     def counts(self) -> ApiCounts:
         """For the metrics."""

@@ -50,6 +50,10 @@ SESSIONS_MAX: Final = 1000
 STREAMS_MAX: Final = 32_768
 """The watches, listings and calls outside a batch that one connection may have under way."""
 CLAIM_BYTES_MAX: Final = 32 << 20
+WAITS_S: Final = 15.0
+"""How long a node that stops waits for the replies to messages, and for the ends of rounds. Its supervisors
+kill it after 25 to 30 s."""
+_LOOK_S: Final = 0.01
 _ENDLESS: Final = ("tail", "observe")
 
 
@@ -102,6 +106,11 @@ class Service:
         self._streams: Final[Counter[int]] = Counter()
         """By connection."""
         self._opening: Final = trio.Lock()
+        self._batches: Final[set[batches.Batch]] = set()
+        """Those of sessions with a secret."""
+        self._is_stopping = False
+        self.is_being_removed = False
+        """Whether the node leaves its cluster, so that sessions which can move must go elsewhere."""
         self._watch: Final = partial(watch, Stalls())
         self.unary: Final[dict[bytes, Unary]] = standard.unary(place.trouble)
         self.streaming: Final[dict[bytes, Streaming]] = standard.streaming(place.trouble) | {
@@ -125,6 +134,20 @@ class Service:
         while session := next((one for key, one in self.sessions.items() if key == one.id), None):
             await session.ended.wait()
 
+    def send_away(self) -> None:
+        """Tells each program with a secret to move, as soon as that fails none of its calls."""
+        for batch in self._batches:
+            batch.leave_after_waits()
+
+    async def finish_waits(self) -> None:
+        """Before the node stops, gives the calls that cannot change nodes some time to end."""
+        self._is_stopping = any(batch.bound_waits for batch in self._batches)
+        if self._is_stopping:
+            self.send_away()
+            with trio.move_on_after(WAITS_S):
+                while any(batch.bound_waits for batch in self._batches):  # noqa: ASYNC110
+                    await trio.sleep(_LOOK_S)
+
     # --- Sessions -------------------------------------------------------------------------------------
 
     async def _identify(self, peer: Peer) -> Login:
@@ -137,8 +160,10 @@ class Service:
 
     async def _start(self, key: Hashable, login: Login, session: Session) -> Session:
         """Call it with the lock ``_opening``."""
-        if trouble := self._place.trouble():
+        if trouble := batches.STOPPING if self._is_stopping else self._place.trouble():
             raise Unavailable(trouble)
+        if self.is_being_removed and session.moving is not None:
+            raise Unavailable("the node is being removed from its cluster; connect to another one")
         if len(self.sessions) >= self._sessions_max:
             raise Overloaded(f"there are already {self._sessions_max} sessions here; close one")
         self._gate.issue(session, Pass(login.caller, None, session.lapse))  # Every call runs in a session.
@@ -268,8 +293,12 @@ class Service:
         batch = batches.Batch(session, exchange)
         if session.moving is not None:
             exchange.on_leave(batch.leave)
-        with session.used():
-            await batch.serve(first)
+            self._batches.add(batch)
+        try:
+            with session.used():
+                await batch.serve(first)
+        finally:
+            self._batches.discard(batch)
 
     async def _answer(self, path: str, peer: Peer, data: bytes) -> bytes:
         caller, invoker = await self._identify(peer), invoker_of(path)
