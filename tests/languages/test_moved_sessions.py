@@ -361,9 +361,12 @@ def test_a_node_that_stops_reports_no_loss_to_a_program_that_is_late():
 
 def test_a_program_that_half_closes_its_batch_gets_every_call_answered_or_returned(program, other):
     queue, counter = next(NAMES), next(NAMES)
+    other.queue(queue).offer(0)
+    other.queue(queue).take()
+    of_other_tests = count_waiting(other, queue)
     batch = Stream(program.api, "Session.Batch")
     batch.send(session=program.api.session, calls=[packed("Queue.Take", 1, target={"name": queue})])
-    wait_until(lambda: count_waiting(other, queue))
+    wait_until(lambda: count_waiting(other, queue) > of_other_tests)
     batch.send(True, calls=[packed("Counter.Add", 2, target={"name": counter}, n=1)])
     assert {one.id: one.repeat for some in batch for one in some.results} == {1: True, 2: False}
-    assert (count_waiting(other, queue), other.counter(counter).get()) == (0, 1)
+    assert (count_waiting(other, queue), other.counter(counter).get()) == (of_other_tests, 1)
