@@ -13,6 +13,8 @@ from typing_extensions import TypedDict
 import quorate
 import quorate.testing
 
+pytestmark = pytest.mark.slow  # `make test` does not install pydantic.
+
 
 @dataclass
 class Line:
