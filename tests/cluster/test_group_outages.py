@@ -246,6 +246,8 @@ class Scene:
         if self.revoked:
             root = self.nodes.data / "root"
             self.nodes.administer(f"token revoke {self.revoked.split('_')[1]} --token-file {root}")
+            # A follower learns of a commit a little later, and its leader is about to be killed.
+            wait_until(lambda: self.new("gRPC", SURVIVOR, self.revoked).write(HEALTHY, SHORT_S) != SERVED)
 
     def check(self, columns):
         """Checks all cells of some columns, each at its node. Calls that must time out wait together."""
