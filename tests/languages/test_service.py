@@ -352,7 +352,7 @@ it.Stalls.wait_for_reader = stall
 
 def test_a_session_allows_for_what_its_program_has_seen_in_an_earlier_one(node):
     async def follows_another():
-        session, started = Session("caller", lambda: quorate.connect(node.url), GUARD_S, None), trio.Event()
+        session, started = Session("caller", lambda _: quorate.connect(node.url), GUARD_S, None), trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(session.run, started.set)
             await started.wait()
