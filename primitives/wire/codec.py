@@ -254,6 +254,16 @@ def unpack(data: bytes) -> list[Any]:
     return items
 
 
+def pack_rows(rows: tuple[Any, ...]) -> bytes:
+    """Encodes nested tuples and lists of any size as arrays, for an answer that only nodes read."""
+    return dumps(rows)
+
+
+def unpack_rows(data: bytes) -> Any:
+    """Decodes what :func:`pack_rows` returned."""
+    return loads(data)
+
+
 def _decode(data: bytes, tags: dict[int, Any], depth: int, indefinite: bool = False) -> Any:
     """Decodes the only item in ``data``. Raises ValueError for anything else."""
     try:

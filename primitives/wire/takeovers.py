@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from cbor2 import dumps, loads
-
+from quorate.primitives.wire.codec import pack_rows, unpack_rows
 from quorate.primitives.wire.ids import PrimitiveId
 
 SECRET_BYTES: Final = 10
@@ -80,12 +79,12 @@ class Found(NamedTuple):
 
 def encode_found(found: Found) -> bytes:
     """Encodes the result of a TAKE_OVER, as nested CBOR arrays."""
-    return dumps(found)
+    return pack_rows(found)
 
 
 def decode_found(data: bytes) -> Found:
     """Decodes what :func:`encode_found` returned."""
-    number, map_version, rows = loads(data)
+    number, map_version, rows = unpack_rows(data)
     return Found(number, map_version, [_decode_row(row) for row in rows])
 
 

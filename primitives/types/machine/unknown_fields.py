@@ -18,7 +18,6 @@ from typing import Any, Final
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.codec import decode_value, encode_value
 from quorate.primitives.wire.plain_codec import Codec
-from quorate.primitives.wire.typed_codec import field_names
 from quorate.primitives.wire.unreadable import Unreadable
 
 _NESTED: Final = (dict, list)
@@ -111,6 +110,8 @@ def _name_parts(value: Any, stored: dict[Any, Any] | list[Any]) -> Mapping[Any, 
 @lru_cache(maxsize=1024)
 def _map_stored_names(kind: Any) -> dict[str, str] | None:
     """Returns a record's fields by the names under which they may be stored. A struct's tag has no field."""
+    from quorate.primitives.wire.typed_codec import field_names  # It loads msgspec.
+
     names = field_names(kind)
     if names is None:
         return None
