@@ -289,7 +289,7 @@ class GroupSession(Pace):
     def rewind(self) -> None:
         """Queues all unanswered requests to this group to be sent again, as after a lost connection or a
         change of leader."""
-        self.set_takeover_request(self.takeover_request)
+        self.set_takeover_request(self.takeover_request)  # It then counts as not sent.
         self.queries.ask_again()
         self.joins.rewind()
         for registration in self.registrations():

@@ -148,7 +148,7 @@ class Takeover:
             group.own.take_in(pipeline)
         commands = group.commands_of(row.slot)
         for sequence, primitive, partition in row.calls:
-            # It stands in for the previous client's call, so that the group keeps that call's answer.
+            # A placeholder for the previous client's call, so that the group keeps that call's answer.
             call = _make_command(group, row, primitive, partition, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS)
             call.sequence, call.sends, call.deferred, call.answered = sequence, 1, True, True
             pipeline.deferred[sequence] = call

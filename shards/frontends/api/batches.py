@@ -39,7 +39,8 @@ SLICE_CALLS: Final = 512
 MESSAGE_BYTES: Final = 256 * 1024
 DRAIN_S: Final = 2.0
 """When the node stops, calls in flight may take this long."""
-_LOOK_S: Final = 0.01
+LOOK_S: Final = 0.01
+"""How often a departure polls for the end of calls. An event would add work to the path of every call."""
 STOPPING: Final = "the node is about to stop"
 _REPEAT: Final = described(Unavailable(STOPPING))
 Request: Final = class_of("SessionServiceBatchRequest")
@@ -107,7 +108,7 @@ class Batch:
             groups = self._session.client.driver.core.groups
             # The next node would fence a withdrawal that is still on its way, and its element would be lost.
             while self._is_leaving and any(group.is_withdrawing for group in groups.values()):  # noqa: ASYNC110
-                await trio.sleep(_LOOK_S)
+                await trio.sleep(LOOK_S)
         if self._limit.cancelled_caught:
             raise Unavailable(STOPPING)
 
@@ -206,7 +207,7 @@ class Batch:
                 self._finish(call, b"", _REPEAT if call.is_moved else error_of_call)
 
     def _run(self, call: _Call) -> Awaitable[bytes]:
-        if call.is_held_back:
+        if call.is_held_back:  # The caller awaits this until the call is returned or given up.
             return trio.sleep_forever()  # noqa: ASYNC105
         return call.invoker.answer(self._session, call.invoker.parse(call.request))
 

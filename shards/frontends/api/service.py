@@ -53,7 +53,6 @@ CLAIM_BYTES_MAX: Final = 32 << 20
 WAITS_S: Final = 15.0
 """How long a node that stops waits for the replies to messages, and for the ends of rounds. Its supervisors
 kill it after 25 to 30 s."""
-_LOOK_S: Final = 0.01
 _ENDLESS: Final = ("tail", "observe")
 
 
@@ -146,7 +145,7 @@ class Service:
             self.send_away()
             with trio.move_on_after(WAITS_S):
                 while any(batch.bound_waits for batch in self._batches):  # noqa: ASYNC110
-                    await trio.sleep(_LOOK_S)
+                    await trio.sleep(batches.LOOK_S)
 
     # --- Sessions -------------------------------------------------------------------------------------
 

@@ -117,7 +117,7 @@ class Rebuilt(NamedTuple):
     number: int
     held: Held | None
     is_whole: bool
-    """False if it is lost. ``held`` then has what is left of several locks."""
+    """False if the grant is lost. For several locks, ``held`` then has those that remain."""
 
 
 class Claims:

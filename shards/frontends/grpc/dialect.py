@@ -60,6 +60,6 @@ class Dialect:
         self.has_silent_streams: Final = has_silent_streams
         """Whether clients open streams long before their first request."""
         self.leave_s: Final = leave_s
-        """When the node stops, calls under way may take this long."""
+        """When the node stops, calls in flight may take this long."""
         self.streams_max: Final = streams_max
         """HTTP/2's limit for the calls of a connection. Clients hold further calls back in silence."""

@@ -70,7 +70,7 @@ class GrpcExchange:
         self._more.unpark_all()
 
     def on_leave(self, leave: Callable[[], None] | None) -> None:
-        """When the node stops, lets this call go on for a while, and calls ``leave`` instead of ending it."""
+        """Makes a node that stops call ``leave``, and serve this call for up to ``Dialect.leave_s``."""
         self.call.leave = leave
 
     def _leave(self) -> None:

@@ -93,7 +93,7 @@ class Stage:
         self.until("no grant to keep", lambda: [one for one in holders if not one.has_kept])
         if victim == "node" and self.way == "proxy":
             with failing(self.cluster, random.Random(episode.name).choice(self.cluster.nodes), how):
-                time.sleep(1.5 * TIMEOUT_S)
+                time.sleep(1.5 * TIMEOUT_S)  # The fault must outlast every lease.
         elif victim == "node":
             with self.moving_slots(episode) if "slots" in self.way else nullcontext():
                 self.move_session(episode, how, holders)
