@@ -41,8 +41,8 @@ DROPPED: Final = frozenset(
 NOTES: Final = ("error",)
 """Optional texts that only inform people, and so must never make a call fail. Clients repair and shorten
 them, and an older service may ignore them."""
-OF_MOVES: Final = ("secret", "generation", "claims", "has_more_claims")
-"""Fields of a session's first ping that need no ``api_version``: `is_movable` says whether they counted."""
+OF_MOVES: Final = ("secret", "generation", "claims", "has_more_claims", "wants_to_leave")
+"""Fields of pings that need no ``api_version``: `is_movable` says whether they counted."""
 RESERVED: Final = frozenset(
     {
         "target",
@@ -433,6 +433,11 @@ MESSAGES: Final = (
             ),
             Field(
                 "has_more_claims", "bool", doc="The next message continues `claims`, and has nothing else."
+            ),
+            Field(
+                "wants_to_leave",
+                "bool",
+                doc="Asks the node to say `is_leaving` as soon as a move fails no call, or after 15 s.",
             ),
         ],
         "A ping. Send one every second, and at least ten in each timeout.",

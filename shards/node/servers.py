@@ -127,7 +127,7 @@ def _etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
 def _grpc_api(parts: Parts) -> GrpcPort:
     from quorate.shards.frontends.api.port import GrpcPort
 
-    return GrpcPort(
+    port = GrpcPort(
         parts.engine,
         parts.address,
         parts.ready,
@@ -136,6 +136,8 @@ def _grpc_api(parts: Parts) -> GrpcPort:
         door=Door(parts.gate, "the port for gRPC", parts.limits),
         follows_standby=parts.resources.storage.database is not None,
     )
+    parts.followers.append(port.follow)
+    return port
 
 
 async def serve_standby(config: NodeConfig, standby: OnDatabase, files: NodeFiles) -> None:

@@ -10,6 +10,7 @@ import pytest
 from cbor2 import dumps
 
 import quorate.testing
+from quorate import blocking
 from quorate.ops.cli.app import run
 from tests.helpers.waiting import wait_until
 from tests.languages.api import Api, Failed, Stream, clock, packed
@@ -370,3 +371,36 @@ def test_a_program_that_half_closes_its_batch_gets_every_call_answered_or_return
     batch.send(True, calls=[packed("Counter.Add", 2, target={"name": counter}, n=1)])
     assert {one.id: one.repeat for some in batch for one in some.results} == {1: True, 2: False}
     assert (count_waiting(other, queue), other.counter(counter).get()) == (of_other_tests, 1)
+
+
+def test_a_program_that_wants_to_leave_stays_until_its_message_has_a_reply(program):
+    group = next(NAMES)
+    member, batch = program.call("Group.Join", group, id=dumps("self")), Stream(program.api, "Session.Batch")
+    call = packed("Group.SendAny", 1, target={"name": group}, value=dumps(1))
+    batch.send(session=program.api.session, calls=[call])
+    message = program.call("Membership.Receive", member)
+    assert not program.api.ping(member.held, wants_to_leave=True).is_leaving
+    assert program.call("Membership.Acknowledge", member, message=message.number, reply=dumps(0))
+    assert next(program.api.pings).is_leaving
+    assert [one.HasField("error") for some in batch.send(True) for one in some.results] == [False]
+
+
+def test_a_revoked_token_gets_its_waiting_calls_back_and_begins_no_other(tmp_path):
+    root, token = tmp_path / "root", tmp_path / "token"
+    with quorate.testing.cluster(1, groups=1, grpc=True) as cluster, ExitStack() as stack:
+        for line in ("user set root admin", *(f"token create root --file {one}" for one in (root, token))):
+            assert run(f"{line} --url {cluster.url}".split()) == 0
+        assert run(f"access on --token-file {root} --url {cluster.url}".split()) == 0
+        other = stack.enter_context(blocking.connect(cluster.url, token=root))
+        api = stack.enter_context(Api(cluster.nodes[0].grpc_address, token.read_text().strip()))
+        batch = Stream(api.open(secret=os.urandom(32)), "Session.Batch")
+        batch.send(session=api.session, calls=[packed("Queue.Take", 1, target={"name": "mail"})])
+        wait_until(lambda: count_waiting(other, "mail"))
+        revoking = f"token revoke {token.read_text().split('_')[1]} --token-file {root} --url {cluster.url}"
+        assert run(revoking.split()) == 0
+        batch.send(True, calls=[packed("Counter.Add", 2, target={"name": "sum"}, n=1)])
+        assert {one.id: one.repeat for some in batch for one in some.results} == {1: True, 2: True}
+        assert (count_waiting(other, "mail"), other.counter("sum").get()) == (0, 0)
+        assert next(api.pings).is_leaving
+        with pytest.raises(Failed, match="revoked"):
+            next(api.pings)

@@ -249,6 +249,34 @@ def test_a_new_token_of_the_same_user_fails_no_call_and_ends_no_term(start, tmp_
     assert taking.result(GUARD_S) == "element"
 
 
+def test_a_token_that_is_revoked_right_after_its_replacement_fails_no_call(start, tmp_path, stack):
+    site, new = Secured(tmp_path, stack), tmp_path / "new.token"
+    client = start(site.grpc_url).client
+    term, taking = client("election", "leader")("stand"), client("queue", "idle").begin("take")
+    with calling(client):
+        for _ in range(5):
+            previous = site.token.read_text().split("_")[1]
+            site.administer(f"token create bob --file {new}")
+            new.replace(site.token)
+            site.administer(f"token revoke {previous}")
+            check_leads(term, site.python, "the revocation")
+    client("queue", "idle")("offer", "element")
+    assert taking.result(GUARD_S) == "element"
+
+
+def test_a_new_token_waits_for_the_reply_to_a_message(start, tmp_path, stack):
+    site, new = Secured(tmp_path, stack), tmp_path / "new.token"
+    member = stack.enter_context(site.python.group("workers").join("python"))
+    sending = start(site.grpc_url).client("group", "workers").begin("send", "python", "question")
+    message = member.receive()
+    site.administer(f"token create bob --file {new}")
+    new.replace(site.token)
+    with pytest.raises(TimeoutError):  # Longer than a look at the file and the end of other calls take.
+        sending.result(5)
+    member.acknowledge(message, "answer")
+    assert sending.result(GUARD_S)["value"] == "answer"
+
+
 def test_a_token_that_is_revoked_just_before_its_replacement_ends_no_term(start, tmp_path, stack):
     site, new = Secured(tmp_path, stack), tmp_path / "new.token"
     term = start(site.grpc_url).client("election", "leader")("stand")
@@ -256,8 +284,7 @@ def test_a_token_that_is_revoked_just_before_its_replacement_ends_no_term(start,
     site.administer(f"token create bob --file {new}")
     site.administer(f"token revoke {previous}")
     new.replace(site.token)
-    for _ in range(2):  # A node ends the sessions of a revoked token a little later.
-        check_leads(term, site.python, "the revocation")
+    check_leads(term, site.python, "the revocation")
 
 
 def test_a_user_who_has_lost_the_right_to_a_lock_loses_the_lock_in_a_move(start, tmp_path, stack):

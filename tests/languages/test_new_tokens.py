@@ -44,7 +44,6 @@ def test_watches_begin_while_the_token_of_their_session_is_revoked(language, tmp
             python.map("entries").put("key", "value")
             entries = program.client("map", "entries")
             for _ in range(ROTATIONS):
-                # A node refuses the token at once, but ends its sessions a little later.
                 rotation, is_over = operator.submit(rotate), False
                 while not is_over:
                     is_over = rotation.done()

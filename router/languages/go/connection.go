@@ -32,6 +32,7 @@ type connection struct {
 	ctx          context.Context // Ends when the connection is given up.
 	cancel       context.CancelCauseFunc
 	isLeaving    atomic.Bool // The node stops or the session must move, so no more calls are sent.
+	wantsToLeave atomic.Bool // The pings ask the node to say when a move fails no call.
 	alarm        alarm
 
 	carriers carriers
@@ -153,32 +154,32 @@ func (s *session) leave(c *connection) {
 	}
 }
 
+// askToLeave lets the node choose the moment for a move, and reports whether the session can move.
+func (s *session) askToLeave(c *connection) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isMovable && !c.wantsToLeave.Swap(true) {
+		wake(s.pingNow)
+	}
+	return s.isMovable
+}
+
 // reroute gives up a connection whose new streams do not find the session. Its batch may still work, so a
 // session that can move first waits for the results of its calls.
 func (s *session) reroute(c *connection, cause error) {
-	s.mu.Lock()
-	isMovable := s.isMovable
-	s.mu.Unlock()
-	if isMovable {
-		s.leave(c)
-	} else {
+	if !s.askToLeave(c) {
 		c.fail(cause)
 	}
 }
 
-// watchToken moves the session in order once the token's file has another token. If it stayed until the old one
-// is revoked, its writes in flight would fail.
+// watchToken moves the session in order once the token's file has another token.
 func (s *session) watchToken(c *connection) {
 	shown, _ := metadata.FromOutgoingContext(c.ctx)
 	for s.link.bearer == "" && s.link.bearerFile != "" && c.isUsable() {
 		pause(c.ctx, tokenTime)
 		// An unreadable file is reported when a connection needs it.
 		if now, err := s.link.headers(); err == nil && !slices.Equal(now[authorization], shown[authorization]) {
-			s.mu.Lock()
-			if s.isMovable {
-				s.leave(c)
-			}
-			s.mu.Unlock()
+			s.askToLeave(c)
 		}
 	}
 }

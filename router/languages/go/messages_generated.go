@@ -80,6 +80,7 @@ const openRequestSecret = 7
 const openRequestGeneration = 8
 const openRequestClaims = 9
 const openRequestHasMoreClaims = 10
+const openRequestWantsToLeave = 11
 
 const openResponseSession = 1
 const openResponseClock = 2

@@ -140,6 +140,7 @@ func (s *session) sendPings(c *connection) {
 		closes = s.ended != nil && s.link.ctx.Err() != nil
 		s.mu.Unlock()
 		putBool(&w, openRequestClose, closes)
+		putBool(&w, openRequestWantsToLeave, c.wantsToLeave.Load())
 		if c.pings.SendMsg(w.data) != nil {
 			return // The receiver learns why.
 		}

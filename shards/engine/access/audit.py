@@ -40,6 +40,9 @@ class Caller(NamedTuple):
     has_bad_token: bool = False
     """Whether the caller presented an invalid token beside its certificate. Once access control is on, such a
     caller cannot connect."""
+    outlives_token: bool = False
+    """Whether the caller is the node's own client for a gRPC session. The session checks the token, and needs
+    this client for the results of its last calls."""
 
 
 UNKNOWN_CALLER: Final = Caller("unknown")

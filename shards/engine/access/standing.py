@@ -65,7 +65,8 @@ def denial_of(access: Access, caller: Caller, *, has_expired: bool = False) -> D
         return None
     if caller.token:
         token = access.tokens.get(caller.token)
-        if has_expired or token is None or token.user != caller.user:
+        is_valid = not has_expired and token is not None and token.user == caller.user
+        if not is_valid and not caller.outlives_token:
             return Denial(
                 Cause.TOKEN,
                 f"the token of {caller.user} has expired or was revoked; `quorate token create` makes a new "

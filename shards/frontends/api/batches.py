@@ -8,8 +8,9 @@ When the node stops, a session with a secret loses no call. Calls in flight end 
 withdrawn, and like all later ones they get the result ``repeat``. A program gets the same by half-closing the
 stream of such a session, when it has its own reason to move.
 
-A *bound wait*, such as a message's for its reply, cannot be returned. So before a node stops, a session with
-one stays until it has ended, and is served as usual. Only its new messages are held back, to be returned.
+A *bound wait*, such as a message's for its reply, cannot be returned. So if the node stops, or a ping says
+``wants_to_leave``, a session with one stays until it has ended, and is served as usual. Only its new messages
+are held back, to be returned.
 """
 
 from __future__ import annotations

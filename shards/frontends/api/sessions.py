@@ -18,7 +18,7 @@ import secrets
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, suppress
 from itertools import count
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 import trio
 
@@ -29,7 +29,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.takeovers import generation_of
 from quorate.router.client.client import Client
 from quorate.router.session.node_requests import unreachable
-from quorate.shards.engine.access.standing import Denial
+from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
 from quorate.shards.frontends.api.messages import API_VERSION, encode
 from quorate.shards.frontends.api.tickets import Claims, Rebuilt, make_ticket
@@ -60,6 +60,18 @@ class Moving(NamedTuple):
     """None in the first generation."""
     is_possible: Callable[[], bool]
     """Whether the cluster can move sessions by now."""
+
+
+class Movable(Protocol):
+    """A stream of calls that can end without a failure; see ``batches.py``."""
+
+    bound_waits: int
+
+    def leave(self) -> None:
+        """Withdraws the calls that wait, and begins no more."""
+
+    def leave_after_waits(self) -> None:
+        """Does so as soon as that fails no call."""
 
 
 class Unsettled(Exception):
@@ -121,6 +133,8 @@ class Session:
         self._life: Final = trio.CancelScope(deadline=self._heard_s + timeout_s)
         self._uses: Final[dict[trio.CancelScope, float]] = {}
         """For each call, the time at which an outage ends it."""
+        self.batches: Final[dict[trio.CancelScope, Movable]] = {}
+        """The streams of calls of a session that can move."""
         self._alarm = trio.CancelScope()
         """Its deadline is no later than any of these times."""
         self._outage = ""
@@ -165,10 +179,22 @@ class Session:
         self._life.cancel()
 
     def lapse(self, denial: Denial) -> None:
-        """The gate no longer serves the caller: ends the session. By rule 1 that releases nothing."""
-        if not self.is_over:
-            self._denial = denial
+        """The gate no longer serves the caller: ends the session. By rule 1 that releases nothing.
+
+        If only its token has ended, the program may have the next one. So its batches begin no call, but
+        deliver the results of those in flight."""
+        if self.is_over:
+            return
+        self._denial = denial
+        if denial.cause != Cause.TOKEN or not self.batches:
             self._life.cancel()
+            return
+        self.leave()
+        for scope in self._uses:
+            if scope in self.batches:
+                self.batches[scope].leave()
+            else:
+                scope.cancel()
 
     def give_way(self) -> None:
         """A later generation takes the session over: ends this one, and releases nothing."""
@@ -176,17 +202,22 @@ class Session:
         self._life.cancel()
 
     def leave(self) -> None:
-        """The node is about to stop: tells the program to move."""
+        """Tells the program to move."""
         self._is_leaving = True
         self._promise([])
+
+    def leave_after_waits(self) -> None:
+        """Tells the program to move, as soon as that fails none of its calls."""
+        for batch in self.batches.values():
+            batch.leave_after_waits()
 
     @property
     def is_over(self) -> bool:
         """Whether it takes no more calls."""
-        return self._is_over or self._life.cancel_called
+        return self._is_over or self._life.cancel_called or self._denial is not None
 
     @contextmanager
-    def used(self, *, is_call: bool = False) -> Iterator[None]:
+    def used(self, *, is_call: bool = False, batch: Movable | None = None) -> Iterator[None]:
         """The block of a call or a stream. If the session ends, it is cancelled and raises SessionLost.
         ``is_call``: in an outage it raises Failure just before its deadline."""
         self._check_open()
@@ -197,6 +228,8 @@ class Session:
                 self._alarm.deadline = due_s
         with trio.CancelScope() as scope:
             self._uses[scope] = due_s
+            if batch is not None:
+                self.batches[scope] = batch
             if self._tell is None:
                 self._life.deadline = math.inf
             try:
@@ -207,6 +240,8 @@ class Session:
                 raise
             finally:
                 del self._uses[scope]
+                if self.batches.pop(scope, None) and self._denial is not None and not self.batches:
+                    self._life.cancel()
                 if self._tell is None and not self._uses:
                     self._life.deadline = trio.current_time() + self.timeout_s
         if scope.cancelled_caught:
@@ -340,7 +375,7 @@ class Session:
 
     def hold(self, held: Held) -> dict[str, Any]:
         """Keeps a grant, and returns its fields ``held``, ``until`` and ``ticket``."""
-        if self.is_over:
+        if self._is_over or self._life.cancel_called:
             raise SessionLost("the session ended before the grant could be delivered")
         number = next(self._numbers)
         until = self._until(self._keep(number, held))

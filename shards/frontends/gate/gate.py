@@ -278,9 +278,16 @@ class Gate:
             await trio.sleep(min([CHECK_S, *(at - now_s for at in access.expires.values() if at > now_s)]))
 
     def _sweep(self) -> None:
-        for holder, (caller, need, end, needs_news) in list(self._passes.items()):
-            denial = self.denial(caller, need, needs_news=needs_news)
-            if denial is not None and self._passes.pop(holder, None) is not None:
-                self.refuse(caller, denial, need)
-                with Contained("ending the work of a refused caller"):
-                    end(denial)
+        for holder in list(self._passes):
+            self.review(holder)
+
+    def review(self, holder: object) -> None:
+        """Ends the pass of ``holder`` now, if it no longer holds."""
+        if (granted := self._passes.get(holder)) is None:
+            return
+        denial = self.denial(granted.caller, granted.need, needs_news=granted.needs_news)
+        if denial is not None:
+            del self._passes[holder]
+            self.refuse(granted.caller, denial, granted.need)
+            with Contained("ending the work of a refused caller"):
+                granted.end(denial)

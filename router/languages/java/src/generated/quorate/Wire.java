@@ -46,6 +46,7 @@ final class Wire {
     static final int OPEN_REQUEST_GENERATION = 8;
     static final int OPEN_REQUEST_CLAIMS = 9;
     static final int OPEN_REQUEST_HAS_MORE_CLAIMS = 10;
+    static final int OPEN_REQUEST_WANTS_TO_LEAVE = 11;
     static final int OPEN_RESPONSE_SESSION = 1;
     static final int OPEN_RESPONSE_CLOCK = 2;
     static final int OPEN_RESPONSE_UNTIL = 3;

@@ -43,6 +43,8 @@ final class Attachment {
     boolean isOpen;
     /** Whether it only waits for its last results, because the node stops or the session must move. */
     private boolean isLeaving;
+    /** Whether the pings ask the node to say when a move fails no call. */
+    private boolean wantsToLeave;
     private int probes;
     private Quorate.State state;
 
@@ -112,16 +114,18 @@ final class Attachment {
         checkToken();
     }
 
-    /** Moves to a new token in order. Once the old one is revoked, the writes in flight would fail. */
+    /** Moves to a new token in order. */
     private void checkToken() {
         if (!link.endpoints.hasTokenFile() || !session.isMovable || !tokenCheck.isDone()) return;
         tokenCheck = CompletableFuture.runAsync(() -> {
-            if (link.endpoints.hasNewToken(connection)) link.loop.execute(this::leaveIfUsable);
+            if (link.endpoints.hasNewToken(connection)) link.loop.execute(this::askToLeave);
         }, link.threads.chores);
     }
 
-    private void leaveIfUsable() {
-        if (isUsable()) leave();
+    private void askToLeave() {
+        if (wantsToLeave) return;
+        wantsToLeave = true;
+        ping();
     }
 
     void ping() {
@@ -129,8 +133,9 @@ final class Attachment {
         if (now >= until) fail("no answer in time");
         if (isUsable() && session.isMovable) link.alarm.pinged(this, now);
         if (isOver || !pings.isReady()) return;
-        pings.sendMessage(
-            clock(now).putAll(Wire.OPEN_REQUEST_HELD, Codec.INT, session.grants.keySet()).bytes());
+        var ping = clock(now).putAll(Wire.OPEN_REQUEST_HELD, Codec.INT, session.grants.keySet());
+        if (wantsToLeave) ping.put(Wire.OPEN_REQUEST_WANTS_TO_LEAVE, Codec.BOOL, true);
+        pings.sendMessage(ping.bytes());
     }
 
     private void promised(Fields in) {
@@ -215,7 +220,7 @@ final class Attachment {
 
     /** New streams reach another node, or their token is revoked. The batch may still deliver its results. */
     void refused(QuorateException error) {
-        if (session.isMovable && isUsable()) leave();
+        if (session.isMovable && isUsable()) askToLeave();
         else broke(error);
     }
 
