@@ -176,7 +176,7 @@ class Histories:
     """Stores and trims the event histories of all partitions in a group.
 
     New events of the partitions listed in ``watched`` are also appended to :attr:`collected`, for delivery to
-    watches. Both attributes are local to this replica.
+    watches. These attributes are local to this replica.
     """
 
     __slots__ = (
@@ -190,6 +190,7 @@ class Histories:
         "_slice",
         "_tables",
         "collected",
+        "has_compacted",
         "level",
         "watched",
     )
@@ -207,6 +208,8 @@ class Histories:
         self.level = 0
         """The feature level of the current entry."""
         self.watched: set[bytes] = set()
+        self.has_compacted = False
+        """Whether a state machine has dropped events of a watched partition."""
         self.collected: list[tuple[bytes, bytes, bytes]] = []
         """The current log entry's events in watched partitions, each as (encoded address of the partition,
         event id, encoded event)."""
@@ -303,6 +306,8 @@ class Histories:
             self.release(history, until, timers, log_time_ms)
             return
         history.armed &= ~kind
+        if until and history.target in self.watched:
+            self.has_compacted = True
         self._touch(history)
         old_ms = log_time_ms - self._age_ms
         work, floor = self._tables.work, history.floor

@@ -15,7 +15,7 @@ ORDERED         previous slot    first ticket                    the same; ``rej
 GAP_REQUEST     previous slot
 GAP_REPLY       previous slot    first ticket                    ``entries``, or none
 COPY            previous slot    last slot             leader's  ``entries``; ``context``: no-ops + 1, or 0
-LOGGED          last slot                              matched   ``context`` alike; ``reject``: wants a COPY
+LOGGED          last slot        1: tell me commits    matched   ``context`` alike; ``reject``: wants a COPY
 HEARTBEAT       last slot        the receiver's match  capped    ``context``, ``clock``, ``reject`` as in Raft
 TIMEOUT_NOW                      the receiver's match  capped
 SUSPECT                                                          ``term`` is 0; ``reject``: it resigns

@@ -153,7 +153,8 @@ class NoPaxosReplica(Ordering):
         if has_output(s) or s.acknowledge or s.reads.joining:
             return True
         return lead is not None and (
-            sequencing.may_submit(s, lead) or any(syncing.may_copy(s, p) for p in lead.peers)
+            sequencing.may_submit(s, lead)
+            or any(syncing.may_copy(s, p) or syncing.is_untold(s, p) for p in lead.peers)
         )
 
     def ready(self) -> Ready | None:
@@ -164,6 +165,8 @@ class NoPaxosReplica(Ordering):
             for p in lead.peers:
                 if syncing.may_copy(s, p):
                     syncing.copy(s, lead, p)
+                if syncing.is_untold(s, p):
+                    syncing.tell_awaited(s, p)
             while sequencing.may_submit(s, lead):
                 sequencing.submit(s, lead, s.config.append_bytes_max)
         elif s.acknowledge:
@@ -237,6 +240,9 @@ class NoPaxosReplica(Ordering):
         s = self._state
         if s.leading is not None:
             syncing.send_heartbeats(s, s.leading)
+
+    def _acknowledge_again(self) -> None:
+        self._state.acknowledge = True
 
     def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
         p = self._member(member)

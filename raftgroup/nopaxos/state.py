@@ -54,12 +54,14 @@ class Member:
         "copied",
         "copy_ticks",
         "id",
+        "is_awaited",
         "is_up",
         "logged",
         "match",
         "needs_snapshot",
         "repeats",
         "snapshot",
+        "told",
         "wants_copy",
     )
 
@@ -77,6 +79,10 @@ class Member:
         """Whether the member has replied since the last quorum check."""
         self.context = 0
         """The newest ReadIndex round that the member has confirmed."""
+        self.is_awaited = False
+        """Whether the member's last report asked to be told of each commit at once."""
+        self.told = Index(0)
+        """The commit index in the last heartbeat to the member."""
         self.wants_copy = False
         self.copied = Index(0)
         """The last slot in the latest COPY message to the member."""

@@ -1,5 +1,5 @@
 """Synchronisation: followers tell what they have logged, and the leader sends what they lack, commits, and
-tells them with its heartbeats up to where they may apply.
+tells them with its heartbeats up to where they may apply. A follower whose clients wait is told at once.
 
 One kind of message, COPY, brings a follower a new view's log, a no-op, or the slots of a gap.
 """
@@ -45,6 +45,7 @@ def acknowledge(s: State) -> None:
                 index=s.log.last,
                 commit=s.matched,
                 reject=has_gap,
+                hint=Index(int(s.is_awaited)),
                 context=s.skipped + 1,
             )
         )
@@ -93,7 +94,7 @@ def on_logged(s: State, lead: Leading, p: Member, m: Message) -> None:
     which assigns log indexes, and the leader may have replaced some of them by no-ops. So these entries count
     towards a commit only if the member has all of the leader's no-ops."""
     p.active = p.is_up = True
-    p.match = max(p.match, m.commit)
+    p.match, p.is_awaited = max(p.match, m.commit), m.hint == 1
     if m.context == s.skipped + 1:
         p.logged = max(p.logged, m.index)
         if p.id == lead.sequencer and m.index > lead.stamped:
@@ -172,21 +173,37 @@ def send_heartbeats(s: State, lead: Leading) -> None:
     context = s.reads.newest()
     is_prompt = not context and lead.stalled_ticks <= s.config.heartbeat_ticks
     for p in lead.peers:
-        send(
-            s,
-            Message(
-                MessageKind.HEARTBEAT,
-                s.id,
-                p.id,
-                s.term,
-                index=s.log.last,
-                commit=min(p.match, s.commit),
-                reject=p.active and p.is_up and is_prompt,
-                hint=p.match,
-                context=context,
-                clock=s.clock,
-            ),
-        )
+        _send_heartbeat(s, p, s.log.last, context, needs_no_reply=p.active and p.is_up and is_prompt)
+
+
+def is_untold(s: State, p: Member) -> bool:
+    """Whether clients wait at a member that could apply more than it has been told."""
+    return p.is_awaited and p.told < s.commit and p.told < p.match
+
+
+def tell_awaited(s: State, p: Member) -> None:
+    """Sends a member the commit index. The heartbeat names no later entry, since the member would ask for a
+    copy of what the sequencer is about to deliver."""
+    _send_heartbeat(s, p, max(p.match, s.commit), 0, needs_no_reply=True)
+
+
+def _send_heartbeat(s: State, p: Member, last: Index, context: int, *, needs_no_reply: bool) -> None:
+    p.told = min(p.match, s.commit)
+    send(
+        s,
+        Message(
+            MessageKind.HEARTBEAT,
+            s.id,
+            p.id,
+            s.term,
+            index=last,
+            commit=p.told,
+            reject=needs_no_reply,
+            hint=p.match,
+            context=context,
+            clock=s.clock,
+        ),
+    )
 
 
 def on_heartbeat_reply(s: State, lead: Leading, p: Member, m: Message) -> None:

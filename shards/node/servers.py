@@ -118,6 +118,7 @@ def _etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
         parts.clients.connect,
         random=resources.platform.random,
         poller=resources.poller,
+        transfer=resources.platform.network,
         soon=parts.loop.soon,
         settings=resources.config.etcd_settings,
         door=Door(parts.gate, "the port for etcd", parts.limits),
@@ -133,6 +134,7 @@ def _grpc_api(parts: Parts) -> GrpcPort:
         parts.ready,
         parts.clients.connect,
         poller=parts.resources.poller,
+        transfer=parts.resources.platform.network,
         door=Door(parts.gate, "the port for gRPC", parts.limits),
         follows_standby=parts.resources.storage.database is not None,
     )

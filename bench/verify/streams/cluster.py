@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -44,6 +45,8 @@ class StreamCluster(Target):
         """The nursery in which nodes run."""
         self.restarts_failed = False
         """Whether a node that stops by itself is restarted at once."""
+        self.config: dict[str, Any] = {}
+        """Replaces fields of each node's configuration."""
         self._groups: Final = groups
         self._replicas: Final = replicas
         self._settings: Final = _settings(seed.stream("settings"))
@@ -73,7 +76,7 @@ class StreamCluster(Target):
         config = config_of(
             node, len(self.nodes), groups=self._groups, replicas=self._replicas, engine=self._settings
         )
-        boot = Boot(name, platform, config, self.trace)
+        boot = Boot(name, platform, replace(config, **self.config), self.trace)
         self.up[node] = boot
         self.trace(name, f"starts as boot {self.boots}")
         self.nursery.start_soon(boot.run, partial(self._ended, node))

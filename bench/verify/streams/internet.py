@@ -132,6 +132,8 @@ class Internet:
         self.heap: Final = heap
         self.trace: Final = trace
         self.weather = Weather()
+        self.shape: Shape | None = None
+        """The limits of new connections; None: each draws its own."""
         self.random: Final = random
         self._routes: Final[dict[tuple[str, str], Route]] = {}
         self._hosts: Final[dict[str, Host]] = {}
@@ -257,7 +259,7 @@ class Internet:
         return SimStream(near)
 
     def _pair(self, source: Host, target: Host, port: int, name: str) -> tuple[SimSocket, SimSocket]:
-        shape = Shape.draw(self.random)
+        shape = self.shape or Shape.draw(self.random)
         self.trace("net", f"{name} is made, {shape}")
         near = SimSocket(
             target.name,

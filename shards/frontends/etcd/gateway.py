@@ -20,7 +20,7 @@ from quorate.primitives.wire.ids import PrimitiveId
 from quorate.router.client.client import Client, attach
 from quorate.router.client.driver import ClientDriver, Soon
 from quorate.router.links.link import ByteLink
-from quorate.router.links.network import Poller
+from quorate.router.links.network import Poller, Transfer
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.etcd.client_limits import CALLER, ClientUsage
@@ -149,6 +149,7 @@ class Gateway:
         door: Door,
         random: Random,
         poller: Poller,
+        transfer: Transfer,
         soon: Soon,
         settings: EtcdSettings,
     ) -> None:
@@ -203,6 +204,7 @@ class Gateway:
             streaming,
             http=self._probes.page,
             poller=poller,
+            transfer=transfer,
             direct={PUT: self._direct(DirectCalls.put), RANGE: self._direct(DirectCalls.range)},
             plain=JsonCalls(unary, streaming).begin,
         )

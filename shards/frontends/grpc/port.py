@@ -87,6 +87,7 @@ class Port:
         http: Http | None = None,
         plain: Plain | None = None,
         poller: Poller | None = None,
+        transfer: Transfer = SYSTEM,
         unread_s: float = UNREAD_S,
     ) -> None:
         """The methods are named by their paths, such as ``b"/package.Service/Put"``. The gate's credentials
@@ -100,6 +101,7 @@ class Port:
         self._dialect: Final = dialect
         self._what: Final = f"a connection to the port for {dialect.name}"
         self._poller: Final = poller
+        self._transfer: Final = transfer
         self._unread_s: Final = unread_s
         self.unauthenticated_calls = 0
         """Calls that were refused because the gate could not identify their callers."""
@@ -119,7 +121,7 @@ class Port:
         entrance = Entrance(
             self._serve,
             lambda denial: encode_refusal(denial.text),
-            SYSTEM,
+            self._transfer,
             self._poller,
             self._dialect.may_use_tls_1_2,
         )
