@@ -27,7 +27,7 @@ from quorate.router.links.link import LinkLost
 from quorate.router.slots import slot_of_name
 from quorate.router.wire.connection import Connection, Role
 from quorate.router.wire.frames import FrameKind
-from quorate.router.wire.watchframes import FROM_NOW, PART_OVERHEAD_BYTES, WatchRequest, encode_watch
+from quorate.router.wire.watchframes import PART_OVERHEAD_BYTES, WatchRequest, encode_watch
 
 Begun = Callable[[], None]
 """Called when the warm-up is over."""
@@ -120,8 +120,9 @@ async def fan_out(arguments: LoaderArguments, begun: Begun, watchers: int = fano
 
 
 async def _watch_request(client: Client, name: str) -> WatchRequest:
-    """Asks for all changes from now on."""
-    await client.map(name, pinned=True).put("made", True)
+    """Creates the map, and asks for all later changes. A watch "from now" would begin where its replica is,
+    and a follower may not have applied this put yet."""
+    revision = await client.map(name, pinned=True).put("made", True)
     [created] = [one.created async for one in client.primitives(name) if one.name == name]
     shard_map = await client.shard_map()
     slot = slot_of_name(shard_map.salt, client.namespace, name)
@@ -134,7 +135,7 @@ async def _watch_request(client: Client, name: str) -> WatchRequest:
         primitive_revision=created,
         partition=0,
         type=Map.TYPE,
-        after=FROM_NOW,
+        after=revision,
         flags=0,
         filter=b"",
         credit=_CREDIT_BYTES,
