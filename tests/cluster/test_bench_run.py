@@ -76,9 +76,9 @@ async def test_at_a_rate_every_due_call_is_made(node: Node, monkeypatch: pytest.
 
 
 async def test_every_change_reaches_every_watcher_once(node: Node) -> None:
-    shape = Shape(workload="fanout", callers=2)
+    shape = Shape(workload="fanout", callers=2, watchers=30)
     arguments = LoaderArguments(target=node.url, shape=shape, seconds=0.3, warm_up=0.05)
-    load = await fan_out(arguments, lambda: None, watchers=30)
+    load = await fan_out(arguments, lambda: None)
     assert load.operations > 0
     assert load.operations == pytest.approx(30 * load.extra["writes_per_s"] * load.seconds)
 

@@ -14,7 +14,7 @@ import trio
 from quorate import blocking
 from quorate.bench.load.fleet import holding
 from quorate.bench.load.fleet.systems import SYSTEMS
-from quorate.bench.load.runs import loader, scenarios
+from quorate.bench.load.runs import loader
 from quorate.bench.load.runs.quorate_subject import QUORATE
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape, read
@@ -76,11 +76,10 @@ async def test_every_load_uses_the_settings_and_names_of_its_target(
 ) -> None:
     monkeypatch.setenv("QUORATE_TOKEN_FILE", str(secured.tokens / "admin"))
     url, prefix = secured.url, (await examine(secured.url)).prefix
-    shape = Shape(workload=workload, callers=2, clients=2 if WORKLOADS[workload].spreads else 1, keys=10)
+    clients = 2 if WORKLOADS[workload].spreads else 1
+    shape = Shape(workload=workload, callers=2, clients=clients, keys=10, watchers=3)
     arguments = LoaderArguments(target=url, shape=shape, seconds=0.3, warm_up=0.05, prefix=prefix)
-    if workload == "fanout":
-        load = await scenarios.fan_out(arguments, lambda: None, watchers=3)
-    elif workload == "hold":
+    if workload == "hold":
         load = await holding.measure(SYSTEMS["quorate"](url), arguments, lambda: None, lambda: None)
     else:
         load = await loader.measure(arguments, lambda: None)

@@ -85,7 +85,7 @@ def board_of(arguments: LoaderArguments) -> fanout.Board:
     by its number alone."""
     if arguments.shape.callers != 1:
         raise LoadFailed("fanout takes one caller here")
-    return fanout.Board()
+    return fanout.Board(arguments.shape.watchers)
 
 
 async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: Operation) -> Load:

@@ -2,6 +2,9 @@
 
 An operation is an event that reached a watcher. A latency is the time from a write until the last watcher has
 its event. The measurement ends when every watcher has every event.
+
+At a rate, a write that finds no free writer counts from when it was due. Any other counts from when it
+begins: the timers of Python, Go and Java are late by different amounts, up to a millisecond.
 """
 
 from __future__ import annotations
@@ -15,10 +18,9 @@ from typing import Final
 
 import anyio
 
-from quorate.bench.load.runs.recording import Latencies, LoaderArguments, LoadFailed, Pace
-from quorate.bench.load.runs.results import Load
+from quorate.bench.load.runs.recording import Latencies, LoaderArguments, LoadFailed, Pace, print_ended
+from quorate.bench.load.runs.results import Load, Shape
 
-WATCHERS: Final = 1000
 SETTLE_SECONDS: Final = 60.0
 """For the last events to arrive."""
 _MORE_FILES: Final = 200
@@ -29,7 +31,7 @@ class Board:
     """How many events each watcher has received, and when the last watcher received each event. All watchers
     receive them in the same order."""
 
-    def __init__(self, watchers: int = WATCHERS) -> None:
+    def __init__(self, watchers: int) -> None:
         """Raises LoadFailed if the process may not open so many connections."""
         allow_files(watchers + _MORE_FILES)
         self._received: Final = [0] * watchers
@@ -77,35 +79,40 @@ Put = Callable[[int], Awaitable[int]]
 
 async def measure(board: Board, put: Put, arguments: LoaderArguments, begun: Callable[[], None]) -> Load:
     """Writes for some time, after the warm-up. Raises LoadFailed or TimeoutError."""
-    callers = arguments.shape.callers
     if arguments.warm_up:
-        await _run(board, put, callers, arguments.warm_up)
+        await _run(board, put, arguments.shape, arguments.warm_up)
     begun()
-    cpu = time.process_time()
-    latencies, elapsed = await _run(board, put, callers, arguments.seconds)
-    cpu = time.process_time() - cpu
-    operations, extra = len(latencies) * len(board.watchers), {"writes_per_s": len(latencies) / elapsed}
-    return latencies.load(operations, elapsed, cpu_seconds=cpu, extra=extra)
+    load = await _run(board, put, arguments.shape, arguments.seconds)
+    print_ended()
+    return load
 
 
-async def _run(board: Board, put: Put, callers: int, seconds: float) -> tuple[Latencies, float]:
-    """The latency of each write, and the seconds that all of it took."""
-    began, first = time.perf_counter(), len(board.arrived)
-    pace, puts = Pace(None, began, seconds), list[tuple[int, float]]()
+async def _run(board: Board, put: Put, shape: Shape, seconds: float) -> Load:
+    cpu, began, first = time.process_time(), time.perf_counter(), len(board.arrived)
+    pace, puts = Pace(shape.rate, began, seconds), list[tuple[int, float]]()
 
     async def write(caller: int) -> None:
         while (begun := pace.next(time.perf_counter())) is not None:
+            if begun > (now := time.perf_counter()):
+                await anyio.sleep(begun - now)
+                begun = time.perf_counter()
+            elif pace.gives_up(now):
+                continue
             puts.append((await put(caller), begun))
 
     async with anyio.create_task_group() as tasks:
-        for caller in range(callers):
+        for caller in range(shape.callers):
             tasks.start_soon(write, caller)
     with anyio.fail_after(SETTLE_SECONDS):
         await board.until(first + len(puts))
     elapsed, latencies = time.perf_counter() - began, Latencies()
     for number, (_, begun) in enumerate(sorted(puts), start=first):
         latencies.record(board.arrived[number] - begun)
-    return latencies, elapsed
+    extra = {"writes_per_s": len(puts) / elapsed}
+    if pace.given_up:
+        extra["given_up_calls"] = float(pace.given_up)
+    operations = len(puts) * len(board.watchers)
+    return latencies.load(operations, elapsed, cpu_seconds=time.process_time() - cpu, extra=extra)
 
 
 def allow_files(count: int) -> None:

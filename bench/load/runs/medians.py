@@ -173,7 +173,8 @@ def more_is_better(name: str) -> bool | None:
 def headline(shape: Shape) -> str:
     """The name of the figure by which systems are compared first."""
     if shape.rate is not None:
-        return P99.name  # Every system that can keep up has the same throughput.
+        # Every system that can keep up has the same throughput. A fan-out has too few puts for a steady p99.
+        return P50.name if shape.workload == "fanout" else P99.name
     return _HEADLINES.get(shape.workload, THROUGHPUT.name)
 
 

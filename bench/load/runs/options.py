@@ -12,12 +12,14 @@ from quorate.bench.load.runs.workloads import TRANSFERS, WORKLOADS
 
 DISTRIBUTIONS: Final = ("uniform", "zipfian")
 DATA_OPTIONS: Final = ("distribution", "read_share", "incompressible")
-NATIVE_OPTIONS: Final = (*DATA_OPTIONS, "leases")
+NATIVE_OPTIONS: Final = (*DATA_OPTIONS, "leases", "watchers")
 """Those of etcd's load generator in Go."""
 OPTIONS: Final = (*NATIVE_OPTIONS, "processes")
 """Fields of a shape."""
 DEFAULTS: Final = Shape(workload="", callers=1)
 PROCESSES_MAX: Final = 256
+WATCHERS_MAX: Final = 10_000
+_OF_ONE_WORKLOAD: Final = {"read_share": "mixed", "watchers": "fanout"}
 _ON_ENTRIES: Final = ("write", "read", "read-sequential", "mixed")
 
 
@@ -44,12 +46,13 @@ def unsupported(shape: Shape, supported: Collection[str]) -> list[str]:
 def with_options(shapes: Sequence[Shape], options: Shape, *, default_callers: bool) -> list[Shape]:
     """The shapes with the chosen options of ``options``. A default number of callers rises to one for each
     process. Raises ValueError as :func:`check_options` does."""
-    has_mixed = any(shape.workload == "mixed" for shape in shapes)
+    workloads = {shape.workload for shape in shapes}
     found = []
     for shape in shapes:
         changes = chosen(options)
-        if has_mixed and shape.workload != "mixed":
-            changes.pop("read_share", None)
+        for name, owner in _OF_ONE_WORKLOAD.items():
+            if owner in workloads and shape.workload != owner:
+                changes.pop(name, None)
         if default_callers and not WORKLOADS[shape.workload].fixed_callers:
             changes["callers"] = max(shape.callers, options.processes)
         found.append(replace(shape, **changes))
@@ -62,8 +65,11 @@ def check_options(shape: Shape) -> None:
     given, workload, processes = chosen(shape), WORKLOADS[shape.workload], shape.processes
     if not 0 <= shape.read_share <= 1:
         raise ValueError(f"--read-share {shape.read_share:g}: expected 0 to 1, like 0.95")
-    if "read_share" in given and shape.workload != "mixed":
-        raise ValueError(f"--read-share does not apply to {shape.workload}; choose the workload mixed")
+    if not 1 <= shape.watchers <= WATCHERS_MAX:
+        raise ValueError(f"--watchers {shape.watchers}: expected 1 to {WATCHERS_MAX:,}")
+    for name, owner in _OF_ONE_WORKLOAD.items():
+        if name in given and shape.workload != owner:
+            raise ValueError(f"{flag(name)} does not apply to {shape.workload}; choose the workload {owner}")
     for name in ("distribution", "incompressible"):
         if name in given and shape.workload not in _ON_ENTRIES:
             remedy = f"choose from the workloads {', '.join(_ON_ENTRIES)}"
@@ -77,7 +83,7 @@ def check_options(shape: Shape) -> None:
     if not 1 <= processes <= PROCESSES_MAX:
         raise ValueError(f"--processes {processes}: expected 1 to {PROCESSES_MAX}")
     has_independent_callers = (workload.spreads or workload.at_rate) and not workload.holds
-    if processes > 1 and not has_independent_callers:
+    if processes > 1 and (workload.one_process or not has_independent_callers):
         raise ValueError(f"--processes does not apply to {shape.workload}; leave it out")
     what, most = ("clients", shape.clients) if shape.clients > 1 else ("callers", shape.callers)
     if processes > most:

@@ -23,7 +23,7 @@ from quorate.bench.load.runs.medians import (
     more_is_better,
 )
 from quorate.bench.load.runs.merging import Merged
-from quorate.bench.load.runs.options import NATIVE_OPTIONS
+from quorate.bench.load.runs.options import DATA_OPTIONS
 from quorate.bench.load.runs.plots import Axis, Bar, Panel, Point, Series, bars, curves
 from quorate.bench.load.runs.results import Interval, Measurement, Shape
 from quorate.bench.load.runs.shapes import DIMENSIONS, Dimension, describe_loads, shared
@@ -45,7 +45,7 @@ def sweeps(shapes: Iterable[Shape]) -> list[Sweep]:
     known = list(shapes)
     found = []
     for dimension in DIMENSIONS:
-        if dimension.name in NATIVE_OPTIONS:  # Their values do not fit on a logarithmic axis.
+        if dimension.name in (*DATA_OPTIONS, "leases"):  # Their values do not fit on a logarithmic axis.
             continue
         lines: dict[Shape, list[Shape]] = {}
         for shape in known:

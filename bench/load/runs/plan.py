@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Subject
-from quorate.bench.load.runs.workloads import HOLDING, OPEN_CALLERS, WORKLOADS, check_clients
+from quorate.bench.load.runs.workloads import HOLDING, WORKLOADS, check_clients
 from quorate.bench.load.targets.running import RunningCluster
 
 START_S: Final = 5.0
@@ -41,7 +41,7 @@ def shapes(
             raise ValueError(f"calls of {name} cannot be begun at a rate")
         asked = kind.callers if kind.fixed_callers else callers
         if rate is not None and not asked and not clients:
-            asked = (OPEN_CALLERS,)
+            asked = (kind.open_callers,)
         counts = kind.counts(asked, clients)
         sizes = (value_bytes or kind.value_bytes or (128,)) if kind.has_values else (128,)
         for group_count in groups:

@@ -42,6 +42,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     """Load processes, which divide the callers, the clients and the rate among them."""
     leases: bool = False
     """Whether each client of etcd keeps a lease alive. Quorate's clients always keep their sessions alive."""
+    watchers: int = 1000
+    """The connections that receive each event of ``fanout``."""
 
 
 class Interval(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

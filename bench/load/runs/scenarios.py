@@ -93,10 +93,10 @@ class HandOvers:
 # --- Watchers -----------------------------------------------------------------------------------------
 
 
-async def fan_out(arguments: LoaderArguments, begun: Begun, watchers: int = fanout.WATCHERS) -> Load:
+async def fan_out(arguments: LoaderArguments, begun: Begun) -> Load:
     """Callers write to a map that many connections watch, spread over the nodes. Raises QuorateError,
     OSError or LoadFailed."""
-    addresses, board = parse_url(arguments.target).addresses, fanout.Board(watchers)
+    addresses, board = parse_url(arguments.target).addresses, fanout.Board(arguments.shape.watchers)
     shape, name, dialer = arguments.shape, arguments.prefix + FANOUT, Dialer(arguments.target)
     async with connect(arguments.target) as client, trio.open_nursery() as nursery:
         with Preparation.of(arguments).answered():

@@ -37,6 +37,7 @@ DIMENSIONS: Final = (
     Dimension("rate", "calls due a second", _format_rate),
     Dimension("callers", "callers", _counted("caller")),
     Dimension("clients", "clients", _counted("client")),
+    Dimension("watchers", "watchers", _counted("watcher")),
     Dimension("groups", "groups", _counted("group")),
     Dimension("value_bytes", "size of values", format_bytes),
     Dimension("keys", "keys", _counted("key")),
@@ -66,6 +67,8 @@ def describe(shape: Shape, dimensions: Sequence[Dimension]) -> str:
 def stated(shape: Shape) -> list[Dimension]:
     """The dimensions that describe a shape alone. A single client and default options go without saying."""
     implied = {*OPTIONS, "clients"} - {*chosen(shape), *(["clients"] if shape.clients > 1 else [])}
+    if shape.workload == "fanout":
+        implied.discard("watchers")
     return [one for one in DIMENSIONS if one.name not in implied]
 
 

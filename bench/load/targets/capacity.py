@@ -35,12 +35,15 @@ class Search:
     limit_ms: float
     loads: dict[float, Load] = field(default_factory=dict)
     """By rate."""
+    operations_each: int = 1
+    """The operations that one call makes: in ``fanout``, an event for each watcher."""
 
     def _passes(self, rate: float) -> bool:
         load = self.loads[rate]
         is_complete = not load.errors and not load.extra.get("given_up_calls")
         seconds = load.seconds - load.p50_ms / 1000  # Without the usual wait for the last answer.
-        return is_complete and load.p99_ms < self.limit_ms and load.operations >= _KEPT_UP * rate * seconds
+        calls = load.operations / self.operations_each
+        return is_complete and load.p99_ms < self.limit_ms and calls >= _KEPT_UP * rate * seconds
 
     @property
     def passed(self) -> float:
@@ -68,7 +71,9 @@ def searches(run: Run, limit_ms: float) -> dict[tuple[str, Shape], dict[int, Sea
     for measured in run.measurements:
         if measured.shape.rate is not None and CUT_SHORT not in measured.load.warnings:
             repeats = found.setdefault((measured.subject, replace(measured.shape, rate=None)), {})
-            repeats.setdefault(measured.repeat, Search(limit_ms)).loads[measured.shape.rate] = measured.load
+            each = measured.shape.watchers if measured.shape.workload == "fanout" else 1
+            search = repeats.setdefault(measured.repeat, Search(limit_ms, operations_each=each))
+            search.loads[measured.shape.rate] = measured.load
     return found
 
 

@@ -107,6 +107,7 @@ def run(
     read_share: Share = DEFAULTS.read_share,
     incompressible: Flag = False,
     leases: Flag = False,
+    watchers: Positive = DEFAULTS.watchers,
     processes: Positive = 1,
     nodes: Positive = _NODES,
     tls: bool = False,
@@ -148,8 +149,8 @@ def run(
         and hold-restart, the number of lock holders (default 1,000).
     rate
         Start this many calls per second, even if earlier ones are still waiting. Latency then counts from
-        when a call was due, and --callers limits the concurrent calls (default 1,024). Without --rate, each
-        caller makes its next call when the last one is answered.
+        when a call was due, and --callers limits the concurrent calls (default 1,024; in fanout, 1). Without
+        --rate, each caller makes its next call when the last one is answered.
     max_p99
         Search for the highest rate that keeps p99 below this latency, such as 20ms. The search begins at
         --rate, or at 500.
@@ -176,6 +177,8 @@ def run(
     leases
         Give each client of etcd a lease of 10 s to keep alive, as each client of Quorate does with its
         session.
+    watchers
+        Number of watchers in the workload fanout, each with its own connection.
     processes
         Divide the callers, the clients and the rate among this many load processes, which start together.
     nodes
@@ -254,6 +257,7 @@ def run(
                 read_share=read_share,
                 incompressible=incompressible,
                 leases=leases,
+                watchers=watchers,
                 processes=processes,
             )
             wanted = with_options(wanted, options, default_callers=not callers and not clients)

@@ -12,7 +12,7 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.bench.load.runs.fanout import WATCHERS, Board, allow_files
+from quorate.bench.load.runs.fanout import Board, allow_files
 from quorate.bench.load.runs.recording import LoadFailed
 
 pytestmark = pytest.mark.long("laboratory")
@@ -52,6 +52,6 @@ def test_too_many_open_files_are_refused() -> None:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard == resource.RLIM_INFINITY:
         pytest.skip("there is no limit here")
-    Board(WATCHERS)
+    Board(1000)
     with pytest.raises(LoadFailed, match=rf"open files are needed, {hard} are allowed: raise ulimit -n"):
         allow_files(int(Path("/proc/sys/fs/nr_open").read_text()) + 1)

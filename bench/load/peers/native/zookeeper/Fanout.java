@@ -1,13 +1,14 @@
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.zookeeper.AddWatchMode;
 import org.apache.zookeeper.Watcher.Event.EventType;
 import org.apache.zookeeper.ZooKeeper;
 
 /**
  * One writer, and watchers with a connection each. An operation is a change that reached a watcher. A latency is the
- * time from a write until the last watcher has received it.
+ * time from a write until the last watcher has received it. At a rate, it counts as in bench.runs.fanout.
  */
 final class Fanout {
     private static final int WATCHERS = 1000;
@@ -100,9 +101,17 @@ final class Fanout {
         int first = known();
         List<Long> puts = new ArrayList<>();
         double spent = Figures.processorTime();
-        Pace pace = new Pace(0, seconds);
+        Pace pace = new Pace(shape.rate(), seconds);
         byte[] value = shape.value();
         for (long due = pace.next(System.nanoTime()); due != Pace.NONE; due = pace.next(System.nanoTime())) {
+            if (System.nanoTime() < due) {
+                while (System.nanoTime() < due) {
+                    LockSupport.parkNanos(due - System.nanoTime());
+                }
+                due = System.nanoTime();
+            } else if (pace.givesUp(System.nanoTime())) {
+                continue;
+            }
             writer.setData(ZookeeperLoad.path(0), value, -1);
             puts.add(due);
         }
@@ -112,8 +121,9 @@ final class Fanout {
         for (int number = 0; number < latencies.length; number++) {
             latencies[number] = arrived.get(first + number) - puts.get(number);
         }
+        String givenUp = pace.givenUp.get() == 0 ? "" : ", \"given_up_calls\": " + pace.givenUp.get();
         return new Figures(latencies, latencies.length)
                 .json((long) WATCHERS * latencies.length, elapsed, 0, Figures.processorTime() - spent,
-                        "\"writes\": " + latencies.length);
+                        "\"writes\": " + latencies.length + givenUp);
     }
 }
