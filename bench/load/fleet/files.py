@@ -21,7 +21,7 @@ def allow_clients(count: int, connections: int = 3) -> None:
     allow_files(count * connections + _OTHER_FILES)
 
 
-def check_servers(pids: Iterable[int], clients: int) -> None:
+def check_servers(pids: Iterable[int], clients: int, flag: str = "--clients") -> None:
     """Raises LoadFailed if a server may not accept a connection of each client. The clients that it refuses
     would wait forever."""
     # All clients have one address, to which a node of Quorate gives nine tenths of its connections. A node
@@ -32,6 +32,6 @@ def check_servers(pids: Iterable[int], clients: int) -> None:
         allowed, _ = resource.prlimit(pid, resource.RLIMIT_NOFILE)
         if allowed != resource.RLIM_INFINITY and allowed < needed:
             raise LoadFailed(
-                f"--clients {clients}: each server needs {needed} open files, and {allowed} are allowed; "
+                f"{flag} {clients}: each server needs {needed} open files, and {allowed} are allowed; "
                 "raise ulimit -Hn, or choose fewer clients"
             )

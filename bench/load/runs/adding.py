@@ -134,5 +134,6 @@ def _times(shape: Shape, hosts: int) -> Shape:
         callers=shape.callers * hosts,
         clients=shape.clients * hosts if shape.clients > 1 else 1,
         processes=shape.processes * hosts,
+        idle_watchers=shape.idle_watchers * hosts,
         rate=None if shape.rate is None else shape.rate * hosts,
     )

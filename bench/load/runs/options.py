@@ -12,7 +12,7 @@ from quorate.bench.load.runs.workloads import TRANSFERS, WORKLOADS
 
 DISTRIBUTIONS: Final = ("uniform", "zipfian")
 DATA_OPTIONS: Final = ("distribution", "read_share", "incompressible")
-NATIVE_OPTIONS: Final = (*DATA_OPTIONS, "leases", "watchers")
+NATIVE_OPTIONS: Final = (*DATA_OPTIONS, "leases", "watchers", "idle_watchers")
 """Those of etcd's load generator in Go."""
 OPTIONS: Final = (*NATIVE_OPTIONS, "processes")
 """Fields of a shape."""
@@ -67,6 +67,8 @@ def check_options(shape: Shape) -> None:
         raise ValueError(f"--read-share {shape.read_share:g}: expected 0 to 1, like 0.95")
     if not 1 <= shape.watchers <= WATCHERS_MAX:
         raise ValueError(f"--watchers {shape.watchers}: expected 1 to {WATCHERS_MAX:,}")
+    if not 0 <= shape.idle_watchers <= WATCHERS_MAX:
+        raise ValueError(f"--idle-watchers {shape.idle_watchers}: expected 0 to {WATCHERS_MAX:,}")
     for name, owner in _OF_ONE_WORKLOAD.items():
         if name in given and shape.workload != owner:
             raise ValueError(f"{flag(name)} does not apply to {shape.workload}; choose the workload {owner}")

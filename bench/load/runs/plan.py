@@ -130,7 +130,8 @@ class Plan:
 
     def expected_s(self, step: Step) -> float:
         """An estimate for one measurement, without the start of the cluster."""
-        more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * (step.shape.clients - 1)
+        more_clients = step.shape.clients - 1 + step.shape.idle_watchers
+        more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * more_clients
         if isinstance(step.subject, RunningCluster):
             more_s += step.subject.preparation_s(step.shape)
         return self.seconds + self.warm_up + LOADER_S + more_s

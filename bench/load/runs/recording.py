@@ -375,6 +375,9 @@ class LoaderArguments:
         parser.add_argument("--processes", type=int, default=1, help="processes that share the load (1)")
         parser.add_argument("--leases", action="store_true", help="each client of etcd keeps a lease alive")
         parser.add_argument("--watchers", type=int, default=DEFAULTS.watchers, help="in fanout (1000)")
+        parser.add_argument(
+            "--idle-watchers", type=int, default=0, help="make no load, but keep so many watches open"
+        )
         parser.add_argument("--limit-preparation", action="store_true", help=argparse.SUPPRESS)
         parser.add_argument("--worker", type=int, help=argparse.SUPPRESS)
         given = parser.parse_args(arguments)

@@ -90,6 +90,7 @@ _OWN: Final[tuple[Subject, ...]] = (
         "quorate-bare",
         "Quorate, bare sessions",
         workloads=HOLDING,
+        options=(),
         load_flags=["--system", "quorate-bare"],
         note="the sessions of the Python client, without its event loop",
     ),

@@ -44,6 +44,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     """Whether each client of etcd keeps a lease alive. Quorate's clients always keep their sessions alive."""
     watchers: int = 1000
     """The connections that receive each event of ``fanout``."""
+    idle_watchers: int = 0
+    """More clients, in another process, that watch a key which never changes."""
 
 
 class Interval(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

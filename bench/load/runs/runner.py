@@ -9,7 +9,7 @@ import subprocess
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import NamedTemporaryFile
@@ -18,6 +18,7 @@ from typing import Final, Protocol
 import msgspec
 
 from quorate.bench.harness.launcher import Child, a_directory
+from quorate.bench.load.runs.idle import WATCHING
 from quorate.bench.load.runs.medians import with_ratios
 from quorate.bench.load.runs.plan import START_S, ClusterPlan, Plan, Step
 from quorate.bench.load.runs.progress import PROGRESS
@@ -190,18 +191,19 @@ class Runner:
         shape = msgspec.structs.replace(step.shape, nodes=nodes)
         plan, servers = self._plan, cluster.pids
         try:
-            command = step.subject.load(cluster, shape, plan.seconds, plan.warm_up)
+            alone = msgspec.structs.replace(shape, idle_watchers=0)
             limit_s = plan.expected_s(step) + OVERTIME_SECONDS
             kind = WORKLOADS[shape.workload]
             # Asking for the syncs would be a noticeable part of what idle servers spend.
             costs, ends_servers = Costs(cluster, counts_syncs=not kind.holds), kind.ends_servers
-            load = run_load(
-                command,
-                limit_s,
-                costs,
-                [] if ends_servers else servers,
-                lambda line: self._follower.progressed(f"{step.subject.name}, {shape.workload}, {line}"),
-            )
+            with run_idle_watchers(step.subject, cluster, shape, limit_s):
+                load = run_load(
+                    step.subject.load(cluster, alone, plan.seconds, plan.warm_up),
+                    limit_s,
+                    costs,
+                    [] if ends_servers else servers,
+                    lambda line: self._follower.progressed(f"{step.subject.name}, {shape.workload}, {line}"),
+                )
             if ends_servers and shape.workload != "hold-restart" and _count_ended(servers) > 1:
                 raise ServerEnded  # The load killed only one.
             cost = costs.found
@@ -256,6 +258,31 @@ def _failed(step: Step, shape: Shape, reason: str) -> Failed:
 
 
 # --- One load -----------------------------------------------------------------------------------------
+
+
+@contextmanager
+def run_idle_watchers(subject: Subject, cluster: Cluster, shape: Shape, limit_s: float) -> Iterator[None]:
+    """Runs the shape's idle watchers, if it has any, beside a block. Raises StepFailed unless they watch all
+    the time, or ServerEnded."""
+    if not shape.idle_watchers:
+        yield
+        return
+    # Every load generator has the workload write. It ignores the workload and the times here.
+    idle = Shape(workload="write", callers=1, idle_watchers=shape.idle_watchers)
+    command = subject.load(cluster, idle, 1.0, 0.0)
+    with NamedTemporaryFile() as errors:
+        child = Child(
+            command, Path(errors.name), stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0
+        )
+        with child.process as process:
+            try:
+                if WATCHING.encode() not in _lines(process, limit_s, cluster.pids):
+                    raise StepFailed(f"the idle watchers did not start: {child.last_words()}")
+                yield
+                if process.poll() is not None:
+                    raise StepFailed(f"the idle watchers ended early: {child.last_words()}")
+            finally:
+                process.kill()
 
 
 def run_load(

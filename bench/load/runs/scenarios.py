@@ -5,15 +5,19 @@ from __future__ import annotations
 import struct
 import time
 from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack
 from functools import partial
-from typing import Final
+from typing import Final, NoReturn
 from urllib.request import urlopen
 
 import anyio
 import trio
 
 from quorate.bench.harness.program import first_cause
+from quorate.bench.load.fleet.clients import connected
+from quorate.bench.load.fleet.files import check_servers
 from quorate.bench.load.runs import fanout, recovery
+from quorate.bench.load.runs.idle import keep_watching
 from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Pace, Seen
 from quorate.bench.load.runs.results import Load
 from quorate.bench.load.targets.connections import REACH_SECONDS, Dialer, connect_node
@@ -32,6 +36,7 @@ from quorate.router.wire.watchframes import PART_OVERHEAD_BYTES, WatchRequest, e
 Begun = Callable[[], None]
 """Called when the warm-up is over."""
 FANOUT: Final = "bench-fanout"
+QUIET: Final = "bench-quiet"
 RECOVERY: Final = "bench-recovery"
 ELECTION: Final = "bench-election"
 _CREDIT_BYTES: Final = 1 << 40
@@ -117,6 +122,22 @@ async def fan_out(arguments: LoaderArguments, begun: Begun) -> Load:
         load = await fanout.measure(board, lambda caller: entries.put(caller, value), arguments, begun)
         nursery.cancel_scope.cancel()
     return load
+
+
+async def watch_idly(arguments: LoaderArguments) -> NoReturn:
+    """Clients watch one key of a map; see ``idle.py``."""
+    count, name = arguments.shape.idle_watchers, arguments.prefix + QUIET
+    check_servers(arguments.pids, count, "--idle-watchers")
+    preparation, watches = Preparation.of(arguments), []
+    async with (
+        connected(arguments.target, count, preparation=preparation) as clients,
+        AsyncExitStack() as stack,
+    ):
+        await preparation.call(partial(clients[0].map(name).put, "key", 0))
+        for client in clients:
+            with preparation.answered():
+                watches.append(await stack.enter_async_context(client.map(name).watch("key")))
+        await keep_watching(watches)
 
 
 async def _watch_request(client: Client, name: str) -> WatchRequest:

@@ -38,6 +38,7 @@ DIMENSIONS: Final = (
     Dimension("callers", "callers", _counted("caller")),
     Dimension("clients", "clients", _counted("client")),
     Dimension("watchers", "watchers", _counted("watcher")),
+    Dimension("idle_watchers", "idle watchers", _counted("idle watcher")),
     Dimension("groups", "groups", _counted("group")),
     Dimension("value_bytes", "size of values", format_bytes),
     Dimension("keys", "keys", _counted("key")),

@@ -92,4 +92,6 @@ class Subject(Protocol):
         :class:`~quorate.bench.load.runs.results.Load` as JSON in its last line. If it has clients to close
         first, it prints the line ``measured`` before that. If it fails, it writes the reason to standard
         error and exits with a code other than 0.
+
+        With ``shape.idle_watchers`` the process makes no load, and only watches; see ``idle.py``.
         """

@@ -12,14 +12,15 @@ from aetcd.exceptions import ClientError, ConnectionFailedError
 
 from quorate.bench.load.peers.catalog import ETCD_WORKLOADS
 from quorate.bench.load.peers.etcd_load import MODULE
+from quorate.bench.load.runs.options import OPTIONS
 from quorate.bench.load.targets.connections import REACH_SECONDS
 from quorate.bench.load.targets.etcd_connections import connect, parse_target
 from quorate.bench.load.targets.names import new_prefix
 from quorate.bench.load.targets.running import RunningCluster
 from quorate.primitives.errors import QuorateError, Unavailable
 
-_WATCHING: Final = frozenset({"fanout", "lock-contended"})
-"""Workloads that the client cannot run with TLS."""
+_WATCHING: Final = frozenset({"fanout", "lock-contended", "idle_watchers"})
+"""Workloads and options that the client cannot run with TLS."""
 
 
 async def examine(url: str) -> RunningCluster:
@@ -46,6 +47,7 @@ async def examine(url: str) -> RunningCluster:
         groups=None,
         versions=f"etcd {release}, aetcd {version('aetcd')}",
         workloads=workloads if cluster.tls is None else workloads - _WATCHING,
+        options=tuple(name for name in OPTIONS if cluster.tls is None or name not in _WATCHING),
         module=MODULE,
         remove_names=lambda: asyncio.run(remove_names(url, prefix)),
     )

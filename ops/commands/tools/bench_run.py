@@ -40,6 +40,7 @@ from quorate.ops.cli.arguments import (
     Positive,
     Rate,
     Seconds,
+    Whole,
     Words,
     read_by,
 )
@@ -108,6 +109,7 @@ def run(
     incompressible: Flag = False,
     leases: Flag = False,
     watchers: Positive = DEFAULTS.watchers,
+    idle_watchers: Whole = 0,
     processes: Positive = 1,
     nodes: Positive = _NODES,
     tls: bool = False,
@@ -179,6 +181,9 @@ def run(
         session.
     watchers
         Number of watchers in the workload fanout, each with its own connection.
+    idle_watchers
+        Beside each load, this many more clients watch a key that never changes. Each has its own connection,
+        and they run in another process than the load.
     processes
         Divide the callers, the clients and the rate among this many load processes, which start together.
     nodes
@@ -239,6 +244,10 @@ def run(
             _refuse(
                 "cannot change a running cluster; leave it out", groups=running.groups and groups != _GROUPS
             )
+            _refuse(
+                f"cannot run on this {running.name} cluster; leave it out",
+                idle_watchers=idle_watchers and "idle_watchers" not in running.options,
+            )
             nodes, group_counts = running.nodes, (running.groups,) if running.groups else group_counts
         with reported_as(UsageError, ValueError):
             wanted = shapes(
@@ -258,6 +267,7 @@ def run(
                 incompressible=incompressible,
                 leases=leases,
                 watchers=watchers,
+                idle_watchers=idle_watchers,
                 processes=processes,
             )
             wanted = with_options(wanted, options, default_callers=not callers and not clients)
