@@ -25,6 +25,7 @@ from quorate.router.client.together import Together
 
 ENTRIES: Final = "bench-entries"
 ACCOUNTS: Final = "bench-accounts"
+BACKLOG: Final = "bench-backlog"
 WRITES_OF_TEN: Final = 1
 """Writers among ten holders of the read-write lock."""
 PERMITS: Final = 8
@@ -64,8 +65,8 @@ async def prepare(
         await fill(shape, lambda keys: values.put_many((key, 0) for key in keys), _BARE_KEYS)
     elif shape.workload == "queue":
         await call(client.queue("bench-queue").clear)
-    elif shape.workload == "work-queue":
-        jobs = client.work_queue("bench-work")
+    elif shape.workload in ("work-queue", "drain"):
+        jobs = client.work_queue(BACKLOG if shape.workload == "drain" else "bench-work")
         await call(jobs.clear)
         await fill(shape, lambda keys: jobs.submit_many([value()] * len(keys)), most)
     elif shape.workload == "sorted-set":
@@ -112,6 +113,7 @@ def operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str 
         "counter-map": _count_by_key,
         "multimap": _multimap,
         "work-queue": _work,
+        "drain": _drain,
         "sorted-map": _append,
         "sorted-set": _search,
         "log": _log,
@@ -214,6 +216,16 @@ def _work(client: Openers, shape: Shape, caller: int) -> Operation:
         await jobs.submit(submitted)
         task = await jobs.take()
         await task.complete()
+
+    return job
+
+
+def _drain(client: Openers, shape: Shape, caller: int) -> Operation:
+    tasks = client.work_queue(BACKLOG).work()
+
+    async def job() -> None:
+        async with await anext(tasks):
+            pass
 
     return job
 

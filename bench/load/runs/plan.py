@@ -132,6 +132,8 @@ class Plan:
         """An estimate for one measurement, without the start of the cluster."""
         more_clients = step.shape.clients - 1 + step.shape.idle_watchers
         more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * more_clients
+        if step.shape.workload == "drain":  # Filling the backlog takes about as long as the load.
+            more_s += self.seconds + self.warm_up
         if isinstance(step.subject, RunningCluster):
             more_s += step.subject.preparation_s(step.shape)
         return self.seconds + self.warm_up + LOADER_S + more_s

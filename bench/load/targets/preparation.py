@@ -32,7 +32,7 @@ _WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sort
 
 def prepared_keys(shape: Shape) -> int:
     """The number of keys or tasks that a load writes before its warm-up."""
-    if shape.workload == "work-queue":
+    if shape.workload in ("work-queue", "drain"):
         return TASKS_WAITING
     return shape.keys if shape.workload in _WITH_KEYS else 0
 

@@ -140,9 +140,9 @@ def run(
         with 1 % of their messages lost.
     workloads
         The workloads: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
-        read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, counter-map,
-        multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, transfer-pinned, fanout,
-        sessions, recovery, values, hold, hold-kill or hold-restart.
+        read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, drain,
+        counter-map, multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, transfer-pinned,
+        fanout, sessions, recovery, values, hold, hold-kill or hold-restart.
     callers
         Number of concurrent calls. Default: depends on the workload.
     clients

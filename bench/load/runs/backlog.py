@@ -1,0 +1,75 @@
+"""The backlog of the workload ``drain``. It runs on trio and on asyncio.
+
+All tasks are submitted before the warm-up, so that neither the workers nor the servers' costs include that. A
+short trial tells how many the workers will need.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Final
+
+import anyio
+
+from quorate.bench.load.runs.loops import Operation
+from quorate.bench.load.runs.operations import BACKLOG
+from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, value_of
+from quorate.bench.load.targets.preparation import TASKS_WAITING, Preparation
+from quorate.primitives.types.work_queue.machine import SUBMIT_MAX
+from quorate.router.client.openers import Openers
+
+TRIAL_SECONDS: Final = 0.5
+MARGIN: Final = 3
+"""The backlog lasts for workers that are this many times as fast as in the trial."""
+
+
+@asynccontextmanager
+async def fill_backlog(
+    client: Openers, workers: Sequence[Operation], arguments: LoaderArguments
+) -> AsyncIterator[list[Operation]]:
+    """Fills the backlog, and removes the rest after the block. Yields the workers' operations, which raise
+    LoadFailed rather than wait for a task."""
+    jobs, preparation = client.work_queue(arguments.prefix + BACKLOG), Preparation.of(arguments)
+    batch = [value_of(arguments.shape)] * SUBMIT_MAX
+
+    async def fill(wanted: int) -> int:
+        with preparation.answered():
+            size = await jobs.size()
+        while size < wanted:
+            await preparation.call(partial(jobs.submit_many, batch))
+            size += len(batch)
+        return size
+
+    left = await fill(TASKS_WAITING)
+    with preparation.answered(after=TRIAL_SECONDS):
+        rate = await _measure_rate(workers, left)
+    left = await fill(TASKS_WAITING + round(MARGIN * rate * (arguments.warm_up + arguments.seconds)))
+
+    async def work(worker: Operation) -> None:
+        nonlocal left
+        if not left:
+            raise LoadFailed("the backlog ran dry: the workers were far slower in the trial; measure again")
+        left -= 1
+        await worker()
+
+    yield [partial(work, worker) for worker in workers]
+    await preparation.call(jobs.clear)
+
+
+async def _measure_rate(workers: Sequence[Operation], most: int) -> float:
+    """Tasks a second, in a trial that takes at most ``most`` tasks."""
+    began, taken = time.perf_counter(), 0
+
+    async def repeat(worker: Operation) -> None:
+        nonlocal taken
+        while taken < most and time.perf_counter() < began + TRIAL_SECONDS:
+            taken += 1
+            await worker()
+
+    async with anyio.create_task_group() as tasks:
+        for worker in workers:
+            tasks.start_soon(repeat, worker)
+    return taken / (time.perf_counter() - began)
