@@ -73,6 +73,14 @@ def pretended(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Any]]:
         (["--clients", "8", "--callers", "4"], "8: more clients than callers of write; choose at most 4"),
         (["--clients", "2", "--workloads", "fanout"], "--clients 2: fanout makes its own clients; run it"),
         (["--clients", "2", "--subjects", "pysyncobj"], "--clients 2: pysyncobj has only one client; remove"),
+        (["--watchers", "5"], "--watchers does not apply to write; choose the workload fanout"),
+        (["--watchers", "10001", "--workloads", "fanout"], "--watchers 10001: expected 1 to 10,000"),
+        (["--idle-watchers=-1"], "--idle-watchers -1: expected 0 to 10,000"),
+        (["--idle-watchers", "1", "--subjects", "nats"], "nats does not support --idle-watchers; remove it"),
+        *(
+            (["--processes", "2", "--workloads", name], f"--processes does not apply to {name}")
+            for name in ("fanout", "drain")
+        ),
         (["--value-bytes", "2000000"], "--value-bytes 2000000: at most 1,048,576"),
         (["--groups", "5000"], "--groups 5000: at most 1,024"),
         (["--rate", "fast"], "fast: expected a number of calls per second above 0"),

@@ -6,6 +6,7 @@ import resource
 import time
 from pathlib import Path
 
+import msgspec
 import pytest
 import trio
 import trio.testing
@@ -14,6 +15,9 @@ from hypothesis import strategies as st
 
 from quorate.bench.load.runs.fanout import Board, allow_files
 from quorate.bench.load.runs.recording import LoadFailed
+from quorate.bench.load.runs.results import Load, Shape
+from quorate.bench.load.runs.shapes import shared
+from quorate.bench.load.targets.capacity import Search
 
 pytestmark = pytest.mark.long("laboratory")
 
@@ -46,6 +50,18 @@ async def test_a_wait_for_events_ends_when_all_watchers_have_them() -> None:
         board.receive(1)
     with pytest.raises(LoadFailed, match="watchers received more than the 1 events that were written"):
         await board.until(1)
+
+
+def test_a_fanout_of_an_older_file_has_a_thousand_watchers() -> None:
+    older = msgspec.json.decode(b'{"workload": "fanout", "callers": 1}', type=Shape)
+    assert older == Shape(workload="fanout", callers=1, watchers=1000, idle_watchers=0)
+    assert shared([older]) == "3 nodes, 1,000 keys, 128 B, 16 groups, 1,000 watchers, 1 caller"
+
+
+def test_a_search_compares_the_rate_with_puts_rather_than_events() -> None:
+    load = Load(operations=1000, seconds=1.0, p50_ms=1.0, p90_ms=1.0, p99_ms=1.0, longest_ms=1.0)
+    search = Search(20.0, {10.0: load, 20.0: load}, operations_each=100)
+    assert (search.passed, search.missed) == (10.0, 20.0)
 
 
 def test_too_many_open_files_are_refused() -> None:

@@ -71,6 +71,10 @@ def test_at_a_rate_many_calls_may_be_under_way_by_default() -> None:
     assert [one.callers for one in shapes(["write"], rate=100.0, callers=[8])] == [8]
 
 
+def test_at_a_rate_a_fanout_still_has_one_writer() -> None:
+    assert [one.callers for one in shapes(["fanout"], rate=7.0)] == [1]
+
+
 @pytest.mark.parametrize("name", [name for name, kind in WORKLOADS.items() if not kind.at_rate])
 def test_workloads_without_a_rate_refuse_one(name: str) -> None:
     with pytest.raises(ValueError, match=f"calls of {name} cannot be begun at a rate"):
