@@ -22,6 +22,7 @@ from quorate.bench.load.runs.results import Shape, read
 from quorate.bench.load.runs.runner import Costs, StepFailed, run_idle_watchers, run_load
 from quorate.bench.load.runs.scenarios import FANOUT, QUIET, _watch, _watch_request
 from quorate.bench.load.runs.subjects import Cluster, Subject
+from quorate.bench.load.runs.workloads import DRAINS
 from quorate.bench.load.targets.connections import Dialer
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import connect
@@ -106,9 +107,10 @@ def test_a_run_names_its_watchers_and_can_be_repeated(tmp_path: Path) -> None:
     assert read(tmp_path / "run.json").command.endswith(watching)
 
 
-async def test_workers_drain_a_backlog_that_is_not_refilled_while_they_are_measured(node: Node) -> None:
+@pytest.mark.parametrize("workload", DRAINS)
+async def test_workers_drain_a_backlog_that_is_not_refilled_meanwhile(workload: str, node: Node) -> None:
     sizes: list[int] = []
-    shape = Shape(workload="drain", callers=4, clients=2)
+    shape = Shape(workload=workload, callers=4, clients=2)
     arguments = LoaderArguments(target=node.url, shape=shape, seconds=0.3, warm_up=0.05)
     with blocking.connect(node.url) as client:
         jobs = client.work_queue(BACKLOG)

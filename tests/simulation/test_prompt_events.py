@@ -63,7 +63,7 @@ class Reader:
         return self.call(ETCD, path, request, partial(decode, f"{method}Response"), method != "Watch")
 
 
-# --- Changes --------------------------------------------------------------------------------------------------
+# --- Changes ------------------------------------------------------------------------------------------------
 
 
 async def put(writer, number):
@@ -88,7 +88,7 @@ async def send(writer, number):
     await writer.client.group("group").send_all(number)
 
 
-# --- Readers that wait for changes ----------------------------------------------------------------------------
+# --- Readers that wait for changes --------------------------------------------------------------------------
 
 
 async def watch(reader):
@@ -144,7 +144,7 @@ async def watch_by_etcd(reader):
             yield int(event.kv.value)
 
 
-# --- Readers that begin right after a change, with the positions before and after it --------------------------
+# --- Readers that begin right after a change, with the positions before and after it ------------------------
 
 
 async def resume(reader, before, after):
@@ -309,13 +309,13 @@ def test_an_idle_watch_survives_a_compaction_before_or_during_a_reconnect(is_fir
             for pause_s in PAUSES_S:
                 await trio.sleep(2 + pause_s)
                 revision = [await space.put("busy", number) for number in range(3)][-1]
-                compact = partial(space.compact, revision)
-                await (compact() if is_first else trio.sleep(1))
-                await trio.sleep(PROMPT_MS / 1000)
+                if is_first:
+                    await space.compact(revision)
+                await trio.sleep(PROMPT_MS / 1000 + (not is_first))
                 pairs = [(reader.host.name, f"n{node}") for node in story.cluster.nodes]
                 story.internet.cut(pairs)
                 story.internet.disconnect(reader.host.name)
-                await (trio.sleep(0) if is_first else compact())
+                await space.compact(revision)
                 await trio.sleep(6)
                 await space.put("quiet", revision)
                 story.internet.open(pairs)

@@ -1,4 +1,4 @@
-"""The backlog of the workload ``drain``. It runs on trio and on asyncio.
+"""The backlog of the workloads ``drain`` and ``drain-transact``. It runs on trio and on asyncio.
 
 All tasks are submitted before the warm-up, so that neither the workers nor the servers' costs include that. A
 short trial tells how many the workers will need.

@@ -9,7 +9,7 @@ from quorate.bench.load.runs.choices import Mixed, key_chooser, pair_chooser, va
 from quorate.bench.load.runs.loops import Operation
 from quorate.bench.load.runs.recording import batch_keys, key_name, key_names, value_of
 from quorate.bench.load.runs.results import Shape
-from quorate.bench.load.runs.workloads import TRANSFERS
+from quorate.bench.load.runs.workloads import DRAINS, TRANSFERS
 from quorate.bench.load.targets.names import Prefixed, caller_name
 from quorate.bench.load.targets.preparation import ON_ENTRIES, Preparation
 from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, together
@@ -65,8 +65,8 @@ async def prepare(
         await fill(shape, lambda keys: values.put_many((key, 0) for key in keys), _BARE_KEYS)
     elif shape.workload == "queue":
         await call(client.queue("bench-queue").clear)
-    elif shape.workload in ("work-queue", "drain"):
-        jobs = client.work_queue(BACKLOG if shape.workload == "drain" else "bench-work")
+    elif shape.workload in ("work-queue", *DRAINS):
+        jobs = client.work_queue(BACKLOG if shape.workload in DRAINS else "bench-work")
         await call(jobs.clear)
         await fill(shape, lambda keys: jobs.submit_many([value()] * len(keys)), most)
     elif shape.workload == "sorted-set":
@@ -114,6 +114,7 @@ def operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str 
         "multimap": _multimap,
         "work-queue": _work,
         "drain": _drain,
+        "drain-transact": _drain_in_one_trip,
         "sorted-map": _append,
         "sorted-set": _search,
         "log": _log,
@@ -226,6 +227,17 @@ def _drain(client: Openers, shape: Shape, caller: int) -> Operation:
     async def job() -> None:
         async with await anext(tasks):
             pass
+
+    return job
+
+
+def _drain_in_one_trip(client: Openers, shape: Shape, caller: int) -> Operation:
+    jobs, task = client.work_queue(BACKLOG), None
+
+    async def job() -> None:
+        nonlocal task
+        done = task or await jobs.take()
+        _, task = await client.transact((done.complete,), (jobs.try_take,))
 
     return job
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Subject
-from quorate.bench.load.runs.workloads import HOLDING, WORKLOADS, check_clients
+from quorate.bench.load.runs.workloads import DRAINS, HOLDING, WORKLOADS, check_clients
 from quorate.bench.load.targets.running import RunningCluster
 
 START_S: Final = 5.0
@@ -31,6 +31,7 @@ def shapes(
     nodes: int = 3,
     keys: int = 1000,
     clients: Sequence[int] | None = None,
+    contenders: Sequence[int] | None = None,
 ) -> list[Shape]:
     """All combinations, with ``recovery`` last. With ``clients`` and without ``callers``, each client has
     one caller. Raises ValueError for an impossible combination, or KeyError for an unknown workload."""
@@ -40,6 +41,8 @@ def shapes(
         if rate is not None and not kind.at_rate:
             raise ValueError(f"calls of {name} cannot be begun at a rate")
         asked = kind.callers if kind.fixed_callers else callers
+        if name == "lock-contended" and contenders:
+            asked = contenders
         if rate is not None and not asked and not clients:
             asked = (kind.open_callers,)
         counts = kind.counts(asked, clients)
@@ -132,7 +135,7 @@ class Plan:
         """An estimate for one measurement, without the start of the cluster."""
         more_clients = step.shape.clients - 1 + step.shape.idle_watchers
         more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * more_clients
-        if step.shape.workload == "drain":  # Filling the backlog takes about as long as the load.
+        if step.shape.workload in DRAINS:  # Filling the backlog takes about as long as the load.
             more_s += self.seconds + self.warm_up
         if isinstance(step.subject, RunningCluster):
             more_s += step.subject.preparation_s(step.shape)

@@ -17,7 +17,7 @@ from quorate.bench.harness.arguments import show
 from quorate.bench.load.runs.progress import PROGRESS
 from quorate.bench.load.runs.recording import KEY_BYTES, LoaderArguments, LoadFailed, key_names
 from quorate.bench.load.runs.results import Shape
-from quorate.bench.load.runs.workloads import TRANSFERS
+from quorate.bench.load.runs.workloads import DRAINS, TRANSFERS
 
 ANSWER_SECONDS: Final = 15.0
 """The timeout of one call. It allows for a failover."""
@@ -32,7 +32,7 @@ _WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sort
 
 def prepared_keys(shape: Shape) -> int:
     """The number of keys or tasks that a load writes before its warm-up."""
-    if shape.workload in ("work-queue", "drain"):
+    if shape.workload in ("work-queue", *DRAINS):
         return TASKS_WAITING
     return shape.keys if shape.workload in _WITH_KEYS else 0
 

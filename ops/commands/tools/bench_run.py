@@ -58,6 +58,7 @@ from quorate.shards.requirements import require_linux
 
 MOST: Final = {
     "callers": 10_000,
+    "contenders": 10_000,
     "clients": 10_000,
     "groups": 1024,
     "value_bytes": 1 << 20,
@@ -108,6 +109,7 @@ def run(
     read_share: Share = DEFAULTS.read_share,
     incompressible: Flag = False,
     leases: Flag = False,
+    contenders: Counts | None = None,
     watchers: Positive = DEFAULTS.watchers,
     idle_watchers: Whole = 0,
     processes: Positive = 1,
@@ -141,8 +143,8 @@ def run(
     workloads
         The workloads: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, drain,
-        counter-map, multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, transfer-pinned,
-        fanout, sessions, recovery, values, hold, hold-kill or hold-restart.
+        drain-transact, counter-map, multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer,
+        transfer-pinned, fanout, sessions, recovery, values, hold, hold-kill or hold-restart.
     callers
         Number of concurrent calls. Default: depends on the workload.
     clients
@@ -179,6 +181,8 @@ def run(
     leases
         Give each client of etcd a lease of 10 s to keep alive, as each client of Quorate does with its
         session.
+    contenders
+        Number of callers in the workload lock-contended. Default: 16.
     watchers
         Number of watchers in the workload fanout, each with its own connection.
     idle_watchers
@@ -212,6 +216,7 @@ def run(
     group_counts = tuple(dict.fromkeys(nodes if isinstance(count, str) else count for count in groups))
     _check(
         callers=callers or (),
+        contenders=contenders or (),
         groups=group_counts,
         value_bytes=value_bytes or (),
         keys=(keys,),
@@ -259,6 +264,7 @@ def run(
                 nodes=nodes,
                 keys=keys,
                 clients=clients,
+                contenders=contenders,
             )
             options = msgspec.structs.replace(
                 DEFAULTS,
@@ -302,6 +308,7 @@ def run(
                 keys=keys,
                 nodes=None if running else nodes,
                 clients=clients,
+                contenders=contenders,
                 max_p99=max_p99,
                 **chosen(options),
                 data=data,

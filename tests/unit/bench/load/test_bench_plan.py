@@ -58,6 +58,7 @@ def test_values_sweeps_write_without_repeating_a_size() -> None:
 
 def test_fixed_numbers_of_callers_ignore_the_option() -> None:
     assert [one.callers for one in shapes(["lock-contended"], callers=[1, 64])] == [16]
+    assert [one.callers for one in shapes(["lock-contended", "election"], contenders=[8, 64])] == [8, 64, 2]
     assert {one.value_bytes for one in shapes(["counter"], value_bytes=[16, 1024])} == {128}
 
 
