@@ -25,6 +25,7 @@ from quorate.primitives.errors import TypeMismatch as TypeMismatch
 from quorate.primitives.errors import Unavailable as Unavailable
 from quorate.primitives.errors import UpgradeNeeded as UpgradeNeeded
 from quorate.primitives.errors import WatchOverflow as WatchOverflow
+from quorate.primitives.handles.atomically import StepResult as StepResult
 from quorate.primitives.handles.atomically import Transaction as Transaction
 from quorate.primitives.handles.handle import LINEARIZABLE as LINEARIZABLE
 from quorate.primitives.handles.handle import SEQUENTIAL as SEQUENTIAL

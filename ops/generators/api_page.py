@@ -256,7 +256,16 @@ class Page:
     def text(self) -> str:
         types = [found.handle for found in TYPES]
         nodes = ["embedded", "Replica", "ReplicaConfig"]
-        client = ["connect", "Client", "Session", "Together", "Transaction", "step", "run_in_thread"]
+        client = [
+            "connect",
+            "Client",
+            "Session",
+            "Together",
+            "Transaction",
+            "StepResult",
+            "step",
+            "run_in_thread",
+        ]
         rest = sorted(set(quorate.__all__) - {*types, *nodes, *client, *self._errors})
         self._section("The client", quorate, client)
         self._section("Primitives", quorate, types)

@@ -45,9 +45,11 @@ from __future__ import annotations
 TAIL: Final = 'publish(*(globals()[name] for name in __all__), module="quorate.blocking")\n'
 _HIDDEN: Final = {
     "ClientBase",
+    "CounterOf",
     "MapOf",
     "Openers",
     "Remote",
+    "SortedMapOf",
     "Transacting",
     "TypedOpeners",
     "ValueOf",
@@ -127,8 +129,10 @@ class Writer:
         read = class_of(kind)
         if kind is Client:
             bases.append(self._use("ClientBase"))
-        elif read.name in ("Map", "Value"):
+        elif read.name in ("Map", "SortedMap", "Value"):
             bases.append(self._use(f"{read.name}Of") + "[V]")
+        elif read.name == "Counter":
+            bases.append(self._use("CounterOf"))
         parts = [f"class {read.name}({', '.join(bases)}):\n{_docstring(read.doc, 4, read.module)}"]
         for member in _members(read):
             try:

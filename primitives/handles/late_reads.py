@@ -6,7 +6,8 @@ change to the step's data between the transaction's revision and the page's. Tha
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.errors import BadPosition, Compacted, Deleted, TooLarge
@@ -30,10 +31,14 @@ late pages by ``many.with_all_pages``."""
 class LateReads:
     """The late pages of one step, in all its partitions."""
 
-    __slots__ = ("_name", "_op", "_port", "_ref", "_spans")
+    __slots__ = ("_key", "_name", "_op", "_port", "_ref", "_spans")
 
-    def __init__(self, port: ClientPort, ref: Reference, op: int, name: str) -> None:
-        """``ref`` reaches only the primitive that the transaction has read, with the query ``op``."""
+    def __init__(
+        self, port: ClientPort, ref: Reference, op: int, name: str, *, key: bytes | None = None
+    ) -> None:
+        """``ref`` reaches only the primitive that the transaction has read, with the query ``op``. With a
+        ``key``, it needs only the history of that key's partition."""
+        self._key: Final = key
         self._port: Final = port
         self._ref: Final = ref
         self._op: Final = op
@@ -65,15 +70,18 @@ class LateReads:
     async def former_values(self, keys: Sequence[bytes]) -> dict[int, bytes | None]:
         """Replaces :meth:`check` for a read of ``keys``: see ``many.former_values``."""
         indexes = {key: at for at, key in enumerate(keys)}
-        former: dict[int, bytes | None] = {}
+        return {indexes[key]: value for key, value in (await self.list_former(indexes.__contains__)).items()}
+
+    async def list_former(self, matters: Callable[[bytes], bool]) -> dict[bytes, bytes | None]:
+        """Returns the keys that matter and have changed, each with its value in the transaction, or None."""
+        former: dict[bytes, bytes | None] = {}
         for event in await self._changes():
-            at = indexes.get(event.key)
-            if event.key and (at is None or at in former):
+            if event.key and (not matters(event.key) or event.key in former):
                 continue
             # A session's entry is invisible for a while before its EXPIRED event.
-            if at is None or event.kind == EventKind.EXPIRED:
+            if not event.key or event.kind == EventKind.EXPIRED:
                 raise self._too_large("its entries were cleared or expired meanwhile")
-            former[at] = event.previous
+            former[event.key] = event.previous
         return former
 
     async def _changes(self) -> list[StreamEvent]:
@@ -86,16 +94,17 @@ class LateReads:
             raise self._too_large("the history no longer shows what changed meanwhile") from error
 
     async def _events(self, spans: dict[int, tuple[int, int]]) -> list[StreamEvent]:
-        async with self._port.watch(self._ref) as events:  # The other partitions need a start, too.
+        watch = partial(self._port.watch, self._ref, key=self._key)
+        async with watch() as events:  # The other partitions need a start, too.
             now = events.position
         if now is None or now.primitive != self._ref.only:
             raise self._too_large("its primitive was deleted meanwhile")
         marks = [mark_of(spans[at][0]) if at in spans else mark for at, mark in enumerate(now.marks)]
         start = Position(now.cluster, now.primitive, tuple(marks))
         ends = [spans[at][1] if at in spans else 0 for at in range(now.partitions)]
-        end = Position.at(now.cluster, now.primitive, ends)
+        end = Position(now.cluster, now.primitive, tuple([one and mark_of(one) for one in ends]))
         found: list[StreamEvent] = []
-        async with self._port.watch(self._ref, after=start, previous=True, progress=True) as events:
+        async with watch(after=start, previous=True, progress=True) as events:
             while not (events.position or start).covers(end):
                 event = await events.next()
                 if event.kind != PROGRESS and event.revision <= ends[event.partition]:
@@ -106,9 +115,24 @@ class LateReads:
         return too_large(self._name, reason)
 
 
-async def known(answer: Answer) -> Answer:
-    """Returns a page that has come with the transaction."""
+async def known(answer: Answer | None) -> Answer | None:
+    """Returns a page that has come with the transaction, or None for a primitive that is missing."""
     return answer
+
+
+async def confirm_absence(
+    reading: Awaitable[Any], require_absence: Callable[[], Awaitable[Any]], *, is_condition: bool
+) -> Any:
+    """Runs a read of a missing primitive, which needs no cluster. Its result or error counts only once the
+    transaction has found the primitive still missing."""
+    try:
+        result = await reading
+    except Exception:
+        await require_absence()
+        raise
+    if not is_condition or result is not False:
+        await require_absence()
+    return result
 
 
 def too_large(step: str, reason: str) -> TooLarge:

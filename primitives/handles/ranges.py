@@ -22,7 +22,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.sorted_entries import PREFIX_BYTES_MAX, Op, QueryOp, numbered
-from quorate.primitives.wire.codec import Key, encode_key
+from quorate.primitives.wire.codec import Key, decode_key, encode_key
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
@@ -94,6 +94,14 @@ class Bounds:
         if below:
             return cls(b"", _behind(data) if inclusive else data)
         return cls(data if inclusive else _behind(data), b"")
+
+    def contains(self, key: bytes) -> bool:
+        """Whether an encoded key is in the range."""
+        return self.start <= key and (not self.end or key < self.end)
+
+    def describe(self) -> str:
+        """Names the range's first key, for messages. The end of a prefix is no key."""
+        return f"from {decode_key(self.start)!r}" if self.start else "from the first key"
 
 
 def _behind(key: bytes) -> bytes:
@@ -252,8 +260,7 @@ async def count_as_step(port: ClientPort, ref: Reference, bounds: Bounds, step: 
     """Counts the entries of a range in a transaction, where each partition has to be read by itself."""
 
     def matters(event: StreamEvent) -> bool:
-        is_within = bounds.start <= event.key and (not bounds.end or event.key < bounds.end)
-        return is_within and (event.kind != EventKind.PUT or event.previous is None)
+        return bounds.contains(event.key) and (event.kind != EventKind.PUT or event.previous is None)
 
     async def count(partition: int) -> int:
         total, start = 0, bounds.start

@@ -5,7 +5,7 @@ This is all of a transaction that does not wait, so it is compiled. ``transactio
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping, Sequence
 from functools import partial
 from types import CoroutineType
 from typing import Any, Final, TypeVar
@@ -14,18 +14,20 @@ from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeU
 from quorate.primitives.handles.gathering import Gathering, Request
 from quorate.primitives.handles.handle import ClientPort, awaited
 from quorate.primitives.handles.holding import Fence
-from quorate.primitives.handles.late_reads import LateReads, known, too_large
+from quorate.primitives.handles.late_reads import LateReads, confirm_absence, known, too_large
 from quorate.primitives.handles.reference import Reference, Resolved
-from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, to_step
+from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, is_condition, to_step
 from quorate.primitives.handles.watch import StreamEvent
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.types.map.machine import MapMachine, QueryOp
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
-from quorate.primitives.wire.records import Answer
+from quorate.primitives.wire.records import Answer, Type
 from quorate.primitives.wire.together import shown_name, split_name
 from quorate.primitives.wire.transaction_records import (
     CALLS_MAX,
     FAILURE,
+    OF_NAME,
     RUNS_A_CLASS,
     Part,
     Partition,
@@ -67,6 +69,7 @@ class RunningStep:
         "_failure",
         "_gathering",
         "_given",
+        "_has_asked",
         "_index",
         "_method",
         "_options",
@@ -80,6 +83,7 @@ class RunningStep:
         "expected",
         "found",
         "has_more",
+        "is_absent",
         "is_across",
         "is_overtaken",
         "key",
@@ -126,6 +130,9 @@ class RunningStep:
         """Its call in the transaction."""
         self.key: bytes | None = None
         """The key that chooses the partition of its call, if that has one."""
+        self.is_absent = False
+        """Whether it reads a primitive that is missing. Its call then only checks that."""
+        self._has_asked = False
         self.is_across = False
         """Whether its transaction may span groups."""
         self.branches: list[RunningStep] | None = None
@@ -162,6 +169,8 @@ class RunningStep:
     def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool, *, key: bytes | None
     ) -> Awaitable[Answer]:
+        if self.is_absent:
+            raise InvariantViolation(f"{self._step} counts as a read, but sends a command")
         if self.part is not None:
             raise self._failure or RuntimeError(f"{self._step} needs a second command, which was not sent")
         return self._join(op, PartKind.GRANT if grants else PartKind.COMMAND, args, body, key)
@@ -169,6 +178,9 @@ class RunningStep:
     def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
     ) -> Awaitable[Any]:
+        if self.is_absent:
+            self.key, self._has_asked = key, True
+            return known(None)
         part, found = self.part, self.found
         if part is None:
             return self._join(op, PartKind.QUERY, args, body, key)
@@ -188,7 +200,7 @@ class RunningStep:
 
     @property
     def may_branch(self) -> bool:
-        is_whole = self.place is None and self.branches is None
+        is_whole = self.place is None and self.branches is None and not self.is_absent
         return self.is_across and bool(self.ref.spread) and self.part is None and is_whole
 
     def branch(
@@ -243,6 +255,14 @@ class RunningStep:
         self.part = tuple.__new__(Part, (0, self.ref.type, op, kind, args, body, None))
         return _FOR_ALL
 
+    def _require_absence(self) -> Awaitable[Any]:
+        if not self._has_asked:
+            return known(None)
+        ref, self.expected = self.ref, ()
+        args = [ref.namespace, ref.name, ref.type]
+        self.part = Part(OF_NAME, Type.CATALOG, CatalogOp.IS_ABSENT, PartKind.QUERY, args, b"")
+        return _FOR_ALL
+
     # --- For the transaction --------------------------------------------------------------------------
 
     @property
@@ -250,6 +270,18 @@ class RunningStep:
         """Whether its primitive has partitions, or would get some."""
         ref = self.ref
         return ref.partitions != 0 if ref.spread is None else bool(ref.spread)
+
+    @property
+    def is_read(self) -> bool:
+        """Whether it changes nothing, and so can begin again."""
+        return self._step._is_read and not self.is_check
+
+    def renew(self) -> RunningStep:
+        """Gives a read up, and returns one that has not begun."""
+        self.give_up()
+        made = RunningStep(self._port, self._gathering, self._index, self._given)
+        made._arguments, made._options, made.is_across = self._arguments, self._options, self.is_across
+        return made
 
     @property
     def is_check(self) -> bool:
@@ -265,12 +297,24 @@ class RunningStep:
     def begin(self) -> None:
         """Runs the method until it asks for something, or ends. Does nothing the second time."""
         if self._coroutine is None:
+            if any(isinstance(one, Iterator) for one in (*self._arguments, *self._options.values())):
+                self._keep_items()
             method, arguments = self._method, self._arguments
             coroutine = method(*arguments, **self._options) if self._options else method(*arguments)
             if type(coroutine) is not CoroutineType:
                 raise self.refusal("it returns no single answer of the cluster")
+            if self.is_absent:
+                coroutine = confirm_absence(
+                    coroutine, self._require_absence, is_condition=is_condition(method)
+                )
             self._coroutine = coroutine
             self.go_on(None)
+
+    def _keep_items(self) -> None:
+        """Turns a read's iterators into lists, for :meth:`renew`."""
+        if self.is_read:
+            self._arguments = tuple([_listed(one) for one in self._arguments])
+            self._options = {name: _listed(one) for name, one in self._options.items()}
 
     def go_on(self, answer: Any, error: Exception | None = None) -> None:
         """Runs the method until it asks for something, or ends."""
@@ -319,6 +363,10 @@ class RunningStep:
             branch.give_up()
         while self.asked is not None:
             self.go_on(None, self._failure)
+
+
+def _listed(argument: Any) -> Any:
+    return list(argument) if isinstance(argument, Iterator) else argument
 
 
 def running_steps(port: ClientPort, given: Sequence[Any], across_groups: bool) -> list[RunningStep]:
@@ -390,21 +438,29 @@ def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, boo
     primitive has to be looked up or created first."""
     parts: list[Part] = []
     first, key = steps[0].ref.last, _common_key(steps)
-    if first is None:
-        return None
-    slot: int = first.primitive.slot
     partition: Partition | None = None
-    if key is not None:
-        if any(running.ref.primitive != first.primitive for running in steps):
-            return None  # One of the handles remembers a deleted primitive.
+    if steps[0].is_absent:
+        slot = port._slot_of_name(steps[0].ref)
+        if key is not None and not all(running.is_absent for running in steps):
+            return None
+    elif first is None:
+        return None
+    elif key is None:
+        slot = first.primitive.slot
+    elif any(running.is_absent or running.ref.primitive != first.primitive for running in steps):
+        return None  # One of the handles remembers a deleted primitive.
+    else:
         slot, number = port._locate(first, key)
         partition = Partition(first.primitive.slot, number)
     for running in steps:
         primitive, asked = running.ref.primitive, running.part
-        if primitive is None:
-            return None
         if asked is None:
             raise InvariantViolation("a step waits without a request")
+        if running.is_absent:
+            parts.append(asked)
+            continue
+        if primitive is None:
+            return None
         part = tuple.__new__(Part, (primitive.revision, *asked[1:-1], partition))
         reason = obstacle(OPERATIONS[part.type], part, parts)
         if reason:
@@ -447,6 +503,19 @@ def failure_of(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
     """The index of the step that has stopped a slot's transaction, and its code."""
     call, code = FAILURE.unpack_from(answer.result)
     return [at for at, running in enumerate(steps) for _ in range(1 + len(running.expected))][call], code
+
+
+def is_deleted(answer: Answer) -> bool:
+    """Whether a slot's transaction has failed because a primitive was deleted meanwhile."""
+    return (answer.result[1] if answer.code == Code.CONDITION else answer.code) == Code.UNKNOWN_PRIMITIVE
+
+
+def is_created(steps: list[RunningStep], answer: Answer) -> bool:
+    """Whether it has failed because a primitive was created that a step had found missing."""
+    if answer.code != Code.CONDITION:
+        return False
+    at, code = failure_of(steps, answer)
+    return code == Code.CONDITION and steps[at].is_absent
 
 
 def finish(steps: list[RunningStep], answer: Answer) -> None:

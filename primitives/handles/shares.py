@@ -10,7 +10,7 @@ from quorate.primitives.handles.reference import Resolved
 from quorate.primitives.handles.running_steps import RunningStep, encoded
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.registry import machines
-from quorate.primitives.wire.attempt_records import SLOTS_MAX, Share
+from quorate.primitives.wire.attempt_records import Share
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import Answer
@@ -36,16 +36,21 @@ class Shares:
         return [(self.steps[at], answer) for at, answer in enumerate(answers)]
 
 
-def divide(port: ClientPort, steps: list[RunningStep]) -> Shares | None:
+def divide(port: ClientPort, steps: list[RunningStep], slots_max: int) -> Shares | None:
     """Returns None if a primitive has to be looked up or created first. Raises ValueError or TooLarge."""
     by_slot: dict[int, tuple[list[RunningStep], list[Part]]] = {}
     by_primitive: dict[PrimitiveId, list[Part]] = {}
     for running in steps:
         found, asked = running.ref.last, running.part
-        if found is None or running.ref.primitive is None:
-            return None
         if asked is None:
             raise InvariantViolation("a step waits without a request")
+        if running.is_absent:
+            own, parts = by_slot.setdefault(port._slot_of_name(running.ref), ([], []))
+            own.append(running)
+            parts.append(asked)
+            continue
+        if found is None or running.ref.primitive is None:
+            return None
         # By primitive, so that a refusal does not depend on where the cluster hashes the keys to.
         earlier = by_primitive.setdefault(found.primitive, [])
         if reason := obstacle(OPERATIONS[asked.type], asked, earlier):
@@ -55,8 +60,8 @@ def divide(port: ClientPort, steps: list[RunningStep]) -> Shares | None:
         own, parts = by_slot.setdefault(slot, ([], []))
         own.append(running)
         parts.append(tuple.__new__(Part, (found.primitive.revision, *asked[1:-1], partition)))
-    if len(by_slot) > SLOTS_MAX:
-        raise TooLarge(f"a transaction over {len(by_slot)} slots; at most {SLOTS_MAX} are allowed")
+    if len(by_slot) > slots_max:
+        raise TooLarge(f"a transaction over {len(by_slot)} slots; at most {slots_max} are allowed")
     shares, size = Shares(), 0
     for _, slot in sorted([(_goes_last(share[0]), slot) for slot, share in by_slot.items()]):
         own, parts = by_slot[slot]

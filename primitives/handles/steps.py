@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import lru_cache
+from inspect import signature
 from typing import Any, Final, Generic, ParamSpec, TypeVar, overload
 
 from quorate.primitives.errors import QuorateError
@@ -45,6 +47,20 @@ class Step(Generic[T_co]):
     def __repr__(self) -> str:
         return f"{self.method.__name__}() of {self.owner!r}"
 
+    @property
+    def _is_read(self) -> bool:
+        return is_condition(self.method) or has_parameter(self.method, "read")
+
+
+class ReadStep(Step[T_co]):
+    """A step of the package's own whose function changes nothing."""
+
+    __slots__ = ()
+
+    @property
+    def _is_read(self) -> bool:
+        return True
+
 
 @overload
 def step(method: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> Step[T]: ...
@@ -84,6 +100,21 @@ def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
             f"a step is a method with its arguments apart, such as step(stock.add, -1), not {method!r}"
         )
     return Step(owner, method, args, kwargs)
+
+
+@lru_cache(maxsize=512)
+def _list_parameters(function: Callable[..., Any]) -> frozenset[str]:
+    return frozenset(signature(function).parameters)
+
+
+def has_parameter(method: Callable[..., Any], name: str) -> bool:
+    """Whether a step's method has this parameter. Those that only read have ``read``."""
+    return name in _list_parameters(getattr(method, "__func__", method))
+
+
+def is_condition(method: Callable[..., Any]) -> bool:
+    """Whether a step's method only checks something, and returns False if that fails its transaction."""
+    return method.__name__.startswith("check")
 
 
 def to_step(given: Step[Any] | tuple[Any, ...]) -> Step[Any]:

@@ -106,6 +106,9 @@ class CatalogOp:
     FINISH: Final = 10
     """Ends such a transaction in one slot. It travels like a query, since it needs neither a registration nor
     a sequence number, but the leader logs it."""
+    IS_ABSENT: Final = 11
+    """A query, ``[namespace, name, type]``: ``CONDITION`` if a primitive of that type has the name. As a call
+    of a transaction, it stands for the reads of a primitive that does not exist."""
 
 
 class Found(NamedTuple):
@@ -277,6 +280,8 @@ class CatalogMachine(Machine):
                 return Code.OK, bytes((decode_found(row).type,)) + id_row
             if row is not None and decode_found(row).deleting:
                 row = None
+        elif op == CatalogOp.IS_ABSENT:
+            return _check_absence(view, args)
         elif op == CatalogOp.LIST:
             return _list(cast(CatalogContext, view), args)
         else:
@@ -437,6 +442,16 @@ def _name_key(args: list[Any], level: int) -> bytes | str:
     except (ValueError, TooLarge) as error:
         return str(error)
     return b"\0".join((namespace.encode(), name.encode()))
+
+
+def _check_absence(view: View, args: list[Any]) -> Result:
+    key = _name_key(args[:2], LEVEL_OF_TRANSACTIONS)
+    if isinstance(key, str) or len(args) != 3:
+        return Code.BAD_REQUEST, _FORM
+    row = view.view(NAMES).get(key)
+    found = None if row is None else decode_found(row)
+    # The end of a deletion runs the CREATEs that wait for it, whatever is reserved.
+    return OK if found is None or (found.type != args[2] and not found.deleting) else (Code.CONDITION, b"")
 
 
 def _make(ctx: CatalogContext, key: bytes, found: Found) -> Result:

@@ -18,10 +18,12 @@ from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, ENVELOPE_BYTES_MAX, REQUEST_BYTES_MAX
 from quorate.primitives.wire.operations import Operation, Operations
-from quorate.primitives.wire.records import BadRecord, Command
+from quorate.primitives.wire.records import BadRecord, Command, Type
 
 CALLS_MAX: Final = 64
 """The maximum number of calls in one transaction."""
+OF_NAME: Final = (1 << 64) - 1
+"""Stands for the primitive in a call that asks the slot's catalog about a name."""
 APPLIED: Final = b"\xff"
 """Begins the answer of a transaction that took effect. No other answer of a catalog begins with it."""
 FAILURE: Final = struct.Struct(">BB")
@@ -84,6 +86,12 @@ def target_of(slot: int, created: int, partition: Partition | None) -> tuple[int
     if partition is None:
         return slot, tuple.__new__(PrimitiveId, (slot, created)), 0
     return slot, tuple.__new__(PrimitiveId, (partition.home, created)), partition.number
+
+
+def is_for_name(part: Part) -> bool:
+    """Returns whether a call is a query to the slot's catalog."""
+    is_query = part.kind == PartKind.QUERY and part.partition is None
+    return part.type == Type.CATALOG and part.created == OF_NAME and is_query
 
 
 def primitive_of(transaction: Command, part: Part) -> PrimitiveId:

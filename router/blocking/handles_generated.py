@@ -33,7 +33,14 @@ from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.remote import Acquirer, ClientBase, Entering, Held, Items, Remote, Watch
-from quorate.router.blocking.transacting import MapOf, Transacting, Transaction, ValueOf
+from quorate.router.blocking.transacting import (
+    CounterOf,
+    MapOf,
+    SortedMapOf,
+    Transacting,
+    Transaction,
+    ValueOf,
+)
 from quorate.router.client.catalog import Listing
 from quorate.router.client.namespaces import Namespace
 from quorate.router.shardmap import ShardMap
@@ -767,7 +774,7 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._iterate(timeout, "values", read=read)
 
 
-class Counter(Handle):
+class Counter(Handle, CounterOf):
     """A signed 64-bit integer shared by all clients. It is 0 until first written.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
@@ -2297,7 +2304,7 @@ class Group(Handle, Generic[V, M, R]):
         )
 
 
-class SortedMap(Map[V]):
+class SortedMap(Map[V], SortedMapOf[V]):
     """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
     (strs by code point). It has all methods of :class:`Map`, and finds neighbours, ranges and both ends.
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import wraps
 from inspect import isasyncgenfunction, isgeneratorfunction
-from typing import Any, Final, Generic, Never, ParamSpec, TypeVar, overload
+from typing import Any, Final, Generic, Never, ParamSpec, TypeVar, TypeVarTuple, overload
 
 from quorate.primitives.handles import atomically, holding
-from quorate.primitives.handles.map_moments import Moment
+from quorate.primitives.handles.atomic_reads import Name, Read
+from quorate.primitives.handles.atomic_snapshots import Snapshot
+from quorate.primitives.handles.atomically import StepResult
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
 from quorate.primitives.wire.codec import Key
@@ -24,15 +26,22 @@ C = TypeVar("C")
 D = TypeVar("D")
 E = TypeVar("E")
 F = TypeVar("F")
+Arguments = TypeVarTuple("Arguments")
 
 
 class Transacting(Remote):
     """Changes several primitives at once."""
 
-    def atomically(self, function: Callable[[Transaction], A], *, timeout: float | None = None) -> A:
-        """Runs ``function`` with a :class:`Transaction` in the calling thread, and returns its result. The
-        writes take effect together, and only if nothing that it has read has changed. Otherwise it runs
-        again. So the function may run several times, and plain calls inside it are not part of the
+    def atomically(
+        self,
+        function: Callable[[Transaction, *Arguments], A],
+        *args: *Arguments,
+        runs: int | None = None,
+        timeout: float | None = None,
+    ) -> A:
+        """Runs ``function`` with a :class:`Transaction` and ``args`` in the calling thread, and returns its
+        result. The writes take effect together, and only if nothing that it has read has changed. Otherwise
+        it runs again. So the function may run several times, and plain calls inside it are not part of the
         transaction.
 
         ``timeout`` covers all runs, but does not interrupt the function's own code. With 0, the function runs
@@ -43,9 +52,9 @@ class Transacting(Remote):
             raise TypeError(f"the body of {function!r} would not run: return a list instead of `yield`")
 
         async def run(inner: atomically.Transaction) -> A:
-            return function(Transaction(self, inner))
+            return function(Transaction(self, inner), *args)
 
-        return run_here(atomically.run_atomically(_Calls(self, timeout), wraps(function)(run)))
+        return run_here(atomically.run_atomically(_Calls(self, timeout), wraps(function)(run), (), runs))
 
     @overload
     def transact(
@@ -172,11 +181,11 @@ class _Calls(atomically.Calls):
     def _too_late(self) -> TimeoutError:
         return TimeoutError(f"atomically() has not committed within {self._timeout} s; it took no effect")
 
-    async def read(self, handle: Any, keys: list[bytes]) -> list[bytes | None]:
-        return await self._wait(Turn(handle, READ), super().read, handle, keys)
+    def read(self, reading: Callable[..., Awaitable[A]], handle: Any, *arguments: Any) -> Awaitable[A]:
+        return self._wait(Turn(handle, READ), reading, handle, *arguments)
 
-    def read_at(self, handle: Any, moment: Moment, keys: list[bytes]) -> Awaitable[dict[bytes, bytes | None]]:
-        return self._wait(Turn(handle, READ), super().read_at, handle, moment, keys)
+    def snapshot(self, reads: list[Read], whole: dict[Name, Any]) -> Awaitable[Snapshot | None]:
+        return self._wait(None, super().snapshot, reads, whole)
 
     def transact(self, steps: list[Step[Any]]) -> Awaitable[Any]:
         return self._wait(turn_across_groups(one.method for one in steps), super().transact, steps)
@@ -193,6 +202,14 @@ class MapOf(Generic[V]):
 
 class ValueOf(Generic[V]):
     """The same for the blocking value."""
+
+
+class SortedMapOf(Generic[V]):
+    """The same for the blocking sorted map."""
+
+
+class CounterOf:
+    """The same for the blocking counter."""
 
 
 class Transaction:
@@ -215,6 +232,8 @@ class Transaction:
     def get(self, handle: ValueOf[V], *, default: None = None) -> V | None: ...
     @overload
     def get(self, handle: ValueOf[V], *, default: D) -> V | D: ...
+    @overload
+    def get(self, handle: CounterOf) -> int: ...
     def get(self, handle: Any, key: Key = atomically.NO_KEY, default: Any = None) -> Any:
         """Returns the entry's value, or ``default``. The commit requires that the entry is unchanged."""
         return run_here(self._inner.get(_async(handle), key, default))
@@ -222,6 +241,17 @@ class Transaction:
     def get_many(self, handle: MapOf[V], keys: Iterable[Key]) -> dict[Key, V]:
         """Like :meth:`get` for several keys, which it reads concurrently. Returns those that have entries."""
         return run_here(self._inner.get_many(_async(handle), keys))
+
+    def range(
+        self,
+        handle: SortedMapOf[V],
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+    ) -> list[tuple[Key, V]]:
+        """Returns the keys and values of a range. The commit requires that none has changed, come or gone."""
+        return run_here(self._inner.range(_async(handle), start, end, prefix=prefix))
 
     @overload
     def put(
@@ -250,12 +280,12 @@ class Transaction:
         self._inner.remove(_async(handle), key)
 
     @overload
-    def step(self, method: Step[Any], /) -> None: ...
+    def step(self, method: Step[A], /) -> StepResult[A]: ...
     @overload
-    def step(self, method: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None: ...
-    def step(self, method: Any, /, *args: Any, **kwargs: Any) -> None:
+    def step(self, method: Callable[P, A], /, *args: P.args, **kwargs: P.kwargs) -> StepResult[A]: ...
+    def step(self, method: Any, /, *args: Any, **kwargs: Any) -> StepResult[Any]:
         """Adds any other step to the commit, such as ``grant.check``, ``task.complete`` or ``submit``."""
-        self._inner.step(self._client._inner_step(atomically.step_of(method, args, kwargs)))
+        return self._inner.step(self._client._inner_step(atomically.step_of(method, args, kwargs)))
 
 
 def _async(handle: Any) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import cache
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, TypeVarTuple, overload
 
 from quorate.primitives.handles.handle import ClientPort
 from quorate.primitives.handles.steps import Step
@@ -19,6 +19,7 @@ C = TypeVar("C")
 D = TypeVar("D")
 E = TypeVar("E")
 F = TypeVar("F")
+Arguments = TypeVarTuple("Arguments")
 
 
 class Transacting:
@@ -28,27 +29,36 @@ class Transacting:
         """The port that executes the calls."""
         raise NotImplementedError
 
-    async def atomically(self, function: Callable[[Transaction], Awaitable[A]]) -> A:
-        """Runs ``function`` with a :class:`Transaction`, and returns its result. The writes take effect
-        together, and only if nothing that it has read has changed. Otherwise it runs again, after a random
-        pause that grows to half a second. So the function may run several times, and plain calls inside it
-        are not part of the transaction.
+    async def atomically(
+        self,
+        function: Callable[[Transaction, *Arguments], Awaitable[A]],
+        *args: *Arguments,
+        runs: int | None = None,
+    ) -> A:
+        """Runs ``function`` with a :class:`Transaction` and ``args``, and returns its result. The writes take
+        effect together, and only if nothing that it has read has changed. Otherwise it runs again, after a
+        random pause that grows to half a second. So the function may run several times, and plain calls
+        inside it are not part of the transaction.
+
+        ``runs`` limits the runs. After the last one, it raises ``Overloaded``, which names the key that kept
+        changing. Nothing is written then, so a retry is safe.
 
         The function's exception is raised here, and nothing is written. A run may read some entries before
         another transaction, and some after it. Such a run is repeated, even if it raises or only reads. The
-        next run then gets these entries from one snapshot, up to 1.5 MiB, so writers cannot starve a reader.
+        next run then gets these entries from one snapshot, so writers cannot starve a reader. If no snapshot
+        covers what it reads, it raises ``TooLarge`` after 30 such runs.
 
         Raises ``NotApplied`` if a ``tx.step`` fails although the reads hold. Its ``index`` counts the calls
         of ``tx.step`` from 0, and is -1 if the cluster has refused something else. After a cancellation,
         ``SessionLost`` or ``OutcomeUnknown``, the writes may have taken effect, so the function does not run
         again.
 
-        The function may use 64 keys and steps in all, in any primitives of one namespace. The rest is as for
-        :meth:`transact` across groups. Needs feature level 15.
+        The function may use 64 keys, ranges and steps in all, in any primitives of one namespace. The rest is
+        as for :meth:`transact` across groups. Needs feature level 15.
         """
         from quorate.primitives.handles.atomically import Calls, run_atomically  # It loads maps and values.
 
-        return await run_atomically(Calls(self._sender(), self.transact), function)
+        return await run_atomically(Calls(self._sender(), self.transact), function, args, runs)
 
     @overload
     async def transact(self, a: Step[A], /, *, across_groups: bool = False) -> tuple[A]: ...
@@ -99,9 +109,9 @@ class Transacting:
 
         A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 
-        Each step sees what those before it changed. All changes have one revision. Primitives that do not
-        exist are created first, and stay even if no step takes effect. So even reading one of them needs
-        the right to write it, and room in the quota. A watch gets its events in the order of the steps.
+        Each step sees what those before it changed. All changes have one revision. Missing primitives that
+        a step changes are created first, and stay even if no step takes effect. Below feature level 16,
+        so are those that it only reads. A watch gets its events in the order of the steps.
 
         Raises ``NotApplied`` if a step fails. Its subclass ``ConditionFailed`` means that a step's condition
         does not hold: ``compare_and_set`` finds another value, ``remove`` finds no entry, the task of

@@ -92,7 +92,7 @@ async def test_calls_on_several_partitions_give_as_steps_what_they_give_alone(cl
         await across(client, step(large.clear), step(client.value("none").compare_and_set, 1, 2))
     assert await across(client, step(large.get_many, values)) == (values,)
     with pytest.raises(quorate.TooLarge, match="65 slots"):
-        await across(client, step(client.map("wide", partitions=65).size))
+        await across(client, step(client.map("wide", partitions=65).clear))
 
 
 async def test_dicts_are_compared_in_any_order_of_their_keys_in_each_slot(client):

@@ -166,7 +166,7 @@ async def test_writers_cannot_starve_a_reader_whose_keys_depend_on_a_busy_entry(
 
 
 @pytest.mark.parametrize("size", [1, 900_000])
-async def test_a_read_beyond_the_snapshot_is_checked(shop, size):
+async def test_a_read_beyond_the_snapshot_is_checked_unless_it_covers_the_map(shop, size):
     entries, runs = shop.map("entries", pinned=True), []
     await entries.put_many(dict.fromkeys("ab", bytes(size)))
 
@@ -177,7 +177,7 @@ async def test_a_read_beyond_the_snapshot_is_checked(shop, size):
             await entries.increment("n")
 
     await shop.atomically(audit)
-    assert runs == [0, 1, 2]
+    assert runs == ([0, 1, 2] if size == 1 else [0, 1])
 
 
 async def test_a_step_consumes_its_generator_at_once(shop):
@@ -364,6 +364,9 @@ async def test_misuse_is_refused_with_its_remedy(shop, threaded):
             (ValueError, "tx.get", tx.step, entries.get, "k"),
             (ValueError, "another client", tx.get, threaded.map("m")._find(), "k"),
             (TypeError, "tx.step for other types", tx.get, queue),
+            (TypeError, "tx.step\\(counter.add", tx.put, shop.counter("c"), 1),
+            (TypeError, "sorted_map", tx.range, entries),
+            (ValueError, "keep what the function depends on", tx.step, queue.size),
             (TypeError, "a list", tx.step, quorate.step(queue.offer_many, iter("ab"))),
             (TypeError, "default=", tx.get, value, 0),
             (TypeError, "one key", tx.put, entries, "k"),

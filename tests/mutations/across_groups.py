@@ -1,10 +1,12 @@
 """Planted bugs in transactions across groups."""
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.two_phase.participant import Participant
-from quorate.primitives.host.two_phase.reservations import Reservations
+from quorate.primitives.host.two_phase.reservations import Owners, Reservations
 from quorate.primitives.wire.attempt_records import NodeOp
+from quorate.primitives.wire.records import Type
 from quorate.shards.engine.jobs.transaction_resolver import TransactionResolver
 from quorate.shards.replica.group.reads import Reads
 from tests.mutations.registry import mutation
@@ -39,6 +41,27 @@ def _early_forget(patch):
 )
 def _read_ignores(patch):
     patch.setattr(Reads, "_waits_for_reservation", lambda *_: False)
+
+
+@mutation("writer-passes-readers", "A write ignores shared reservations.", rule=NEVER_FAILS, suites=CALM)
+def _writer_passes(patch):
+    find = Owners.find
+
+    def find_writers(self, scope, found=None):
+        return find(self, [(address, key, True) for address, key, _ in scope], found)
+
+    patch.setattr(Owners, "find", find_writers)
+
+
+@mutation("creation-passes-readers", "CREATE ignores a reserved name.", rule=NEVER_FAILS, suites=CALM)
+def _creation_passes(patch):
+    scope = Reservations._of_host
+
+    def scope_without_create(self, command, target):
+        is_create = command.type == Type.CATALOG and command.op == CatalogOp.CREATE
+        return [] if is_create else scope(self, command, target)
+
+    patch.setattr(Reservations, "_of_host", scope_without_create)
 
 
 @mutation(

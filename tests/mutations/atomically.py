@@ -1,15 +1,25 @@
 """Planted bugs in ``client.atomically``."""
 
+from quorate.primitives.handles.atomic_reads import Entry, Range
 from quorate.primitives.handles.atomically import Transaction
 from tests.mutations.registry import mutation
 
 RULE, SUITES = "transactions are strictly serializable", ("bank",)
 
 
+def _ignore_reads(patch, is_ignored):
+    reads = Transaction._reads
+    patch.setattr(Transaction, "_reads", lambda self: [one for one in reads(self) if not is_ignored(one)])
+
+
 @mutation("absent-key-unchecked", "The commit ignores a read that found nothing.", rule=RULE, suites=SUITES)
 def _absent_unchecked(patch):
-    reads = Transaction._reads
-    patch.setattr(Transaction, "_reads", lambda self: [entry for entry in reads(self) if entry.revision])
+    _ignore_reads(patch, lambda read: isinstance(read, Entry) and not read.revision)
+
+
+@mutation("range-unchecked", "The commit ignores the ranges that were read.", rule=RULE, suites=SUITES)
+def _range_unchecked(patch):
+    _ignore_reads(patch, lambda read: isinstance(read, Range))
 
 
 @mutation("torn-view-returned", "A function that only reads is never checked.", rule=RULE, suites=SUITES)

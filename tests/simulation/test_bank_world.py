@@ -30,7 +30,7 @@ def test_the_bank_is_strictly_serializable_under_faults(name):
     for seed in range(2 * TIMES):
         counts += run_seed(seed, SETTINGS[name]).workloads[0].counts
     assert all(counts[what] for what in ("transfer", "fenced transfer", "audit", "refused", "unknown"))
-    assert all(counts[what] for what in ("atomic transfer", "claim"))
+    assert counts["atomic transfer"] and any(what.startswith("claim") for what in counts)
 
 
 @pytest.mark.parametrize("session_ms", [1000, 10_000])
@@ -61,6 +61,9 @@ def test_a_lost_client_of_many_tasks_delays_other_calls_by_at_most_five_seconds(
     ("bug", "said"),
     [
         ("absent-key-unchecked", "write skew"),
+        ("range-unchecked", "write skew"),
+        ("writer-passes-readers", "steps failed"),
+        ("creation-passes-readers", "steps failed"),
         ("torn-view-returned", "no serial order"),
         ("no-floor", "bank: "),
         ("early-forget", "bank: "),

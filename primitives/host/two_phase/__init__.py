@@ -13,7 +13,8 @@ at that is an *attempt* (``router/session/attempts.py``), and its last slot is t
     FORGET    to the deciding slot          removes the row, once all slots have finished
 
 The transaction takes effect at COMMIT. All its other data are reserved at that moment, and no command, timer
-or linearizable read touches reserved data. So the history is strictly serializable.
+or linearizable read touches reserved data. So the history is strictly serializable. From level 16 on, data
+that the steps only read stay open to other readers. A missing name is reserved against CREATE.
 
 Requests that conflict wait at the leader (``shards/replica/group/conflicts.py``). All clients take slots in
 the same order, so waits form no cycle. The exception is a lock that shares a slot with other data by chance,

@@ -48,7 +48,7 @@ from quorate.primitives.wire.records import (
     encode_query,
 )
 from quorate.primitives.wire.together import shown_name
-from quorate.primitives.wire.transaction_records import PartKind, primitive_of
+from quorate.primitives.wire.transaction_records import Part, PartKind, is_for_name, primitive_of
 from quorate.shards.engine.access.alarms import ALARM, ETCD, alarm_changes
 from quorate.shards.engine.access.decisions import (
     Allow,
@@ -132,6 +132,8 @@ class Rules:
             return _MALFORMED
         if op == CatalogOp.LOOKUP_ID or op == CatalogOp.NAME:
             return self._id_query(request)
+        if op == CatalogOp.IS_ABSENT:
+            return self._absence(request.args)
         return self._name_query(request)
 
     def _command(self, record: bytes) -> Decision:
@@ -208,13 +210,28 @@ class Rules:
         except BadRecord:
             return _MALFORMED
         for part in parts:
-            is_query = part.kind == PartKind.QUERY
-            id, needed = primitive_of(request, part).to_bytes(), right_needed(part.type, part.op, is_query)
-            if self._guard.rights.get(id, 0) < needed:
-                decision = self._primitive(id, needed, (part.type, part.op, is_query))
-                if decision is not _ALLOW:
-                    return decision
+            decision = self._absence(part.args) if is_for_name(part) else self._step(request, part)
+            if decision is not _ALLOW:
+                return decision
         return _ALLOW
+
+    def _step(self, request: Command, part: Part) -> Decision:
+        is_query = part.kind == PartKind.QUERY
+        id, needed = primitive_of(request, part).to_bytes(), right_needed(part.type, part.op, is_query)
+        if self._guard.rights.get(id, 0) >= needed:
+            return _ALLOW
+        return self._primitive(id, needed, (part.type, part.op, is_query))
+
+    def _absence(self, args: list[Any]) -> Decision:
+        """Checks the question whether a primitive is missing. It needs the right to read that primitive."""
+        if [type(item) for item in args] != [str, str, int]:
+            return _MALFORMED
+        subject = Subject(args[0], args[2], args[1])
+        if self._guard.right_for(subject) >= Right.READ:
+            return _ALLOW
+        operation = _operation_name(Type.CATALOG, CatalogOp.IS_ABSENT, True)
+        refusal = refusal_of(self._guard, subject, Right.READ, operation)
+        return Deny(Code.DENIED, refusal.reason, refusal)
 
     def _id_query(self, request: Query) -> Decision:
         """Checks access for a catalog query that finds a primitive by its id. A user who may not read the

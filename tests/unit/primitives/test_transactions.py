@@ -43,7 +43,7 @@ def shop() -> Shop:
 
 async def test_all_steps_take_effect_in_order_with_one_revision(shop: Shop) -> None:
     stock, shipping, audit = shop.counter("stock"), shop.work_queue("shipping"), shop.log("audit")
-    await shop.transact((stock.set, 5), (shipping.size,), (audit.size,))
+    await shop.transact((stock.set, 5), (shipping.clear,), (audit.clear,))
     before = shop.group_of_raft.applier.revision
     async with audit.watch() as entries, shipping.watch() as tasks:
         assert await shop.transact(

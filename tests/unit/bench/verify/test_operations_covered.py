@@ -35,6 +35,8 @@ EXEMPT: Final = {
     "etcd READ": "only the port for etcd sends it; Etcd.transact always sends a command",
     "etcd READ_LARGE": "only the port for etcd sends it, like READ",
     "etcd HOLD": "it changes no result; it only keeps a slow read from failing, which any call may do",
+    "counter HAS_NUMBER": "only `atomically` sends it; the workload `bank` judges that by its own books",
+    "sorted_map HAS_RANGE": "only `atomically` sends it, like HAS_NUMBER",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
     **{
         f"machine {operation}": "histories record neither a state machine's version nor its timers"

@@ -3,6 +3,7 @@
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
 from tests.helpers.two_phase_stage import ONE, OTHER, K, Stage
 
 
@@ -35,3 +36,32 @@ def test_a_checked_entry_ends_only_after_the_transaction(name, ending):
     assert finish().code == Code.OK
     assert stage.leftovers() == []
     assert stage.send(stage.part(name, "HAS_REVISION", K, 0)).code == Code.OK
+
+
+@pytest.mark.parametrize("level", [15, 16])
+def test_readers_share_only_the_reservations_of_level_16(level):
+    """A reservation keeps its mode when the level rises, and when the group reloads it."""
+    stage = Stage("map", level=level)
+    check, write = stage.part("map", "HAS_REVISION", K, 0), stage.part("map", "PUT", K, body=ONE)
+    finish = stage.prepare(check)
+    stage.group.entry_level = 16
+    stage.group.reload()
+    assert stage.send(write).code == Code.OUT_OF_ORDER
+    assert stage.catalog(CatalogOp.TRANSACT, [], [check], stage.bob).code == (
+        Code.OK if level == 16 else Code.OUT_OF_ORDER
+    )
+    assert finish().code == Code.OK
+    assert stage.send(write).code == Code.OK
+
+
+def test_an_entry_expires_only_after_its_last_reader():
+    stage = Stage("map")
+    revision = stage.send(stage.part("map", "PUT", K, 10, 0, 0, body=ONE)).revision
+    finishes = [stage.prepare(stage.part("map", "HAS_REVISION", K, revision)) for _ in range(3)]
+    for finish in finishes:
+        stage.group.advance(100)
+        stage.group.reload()
+        assert finish().code == Code.OK
+    stage.group.advance(100)
+    assert stage.leftovers() == []
+    assert stage.send(stage.part("map", "HAS_REVISION", K, 0)).code == Code.OK

@@ -93,7 +93,7 @@ COMMANDS: Final = {
 """They need the right to write, but ALARM and a machine's LOAD, RETRY and DROP need that to administer."""
 QUERIES: Final = {
     "map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS",
-    "counter": "GET",
+    "counter": "GET HAS_NUMBER",
     "lock": "HOLDER WAITING",
     "value": "GET PAGE HAS_REVISION ROWS",
     "set": "CONTAINS SIZE PAGE ROWS",
@@ -106,7 +106,7 @@ QUERIES: Final = {
     "counter_map": "GET GET_MANY SIZE TOTAL PAGE RANKS",
     "multimap": "VALUES COUNT CONTAINS SIZE PAGE KEYS",
     "group": "GET PAGE",
-    "sorted_map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS RANGE",
+    "sorted_map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS RANGE HAS_RANGE",
     "sorted_set": "CONTAINS SIZE PAGE ROWS RANGE",
     "latch": "COUNT",
     "barrier": "STATE",
@@ -127,6 +127,7 @@ OF_NAMES: Final = {
     "LOOKUP_ID": READ,
     "NAME": READ,
     "LIST": READ,
+    "IS_ABSENT": READ,
 }
 WITH_CALLS: Final = {
     "TRANSACT": (CatalogOp.TRANSACT, []),
@@ -364,6 +365,7 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
         "LOOKUP_ID": [primitive.revision],
         "NAME": [primitive.revision],
         "LIST": ["", "", "", 100, 0],
+        "IS_ABSENT": ["", name, type_],
     }
     described = OPERATIONS[Type.CATALOG]
     for is_query, known in ((False, described.commands), (True, described.queries)):
@@ -372,7 +374,8 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
                 continue
             code = users.code(Type.CATALOG, CATALOG_ID, op, is_query=is_query, args=arguments[operation.name])
             if rights.get(user, 0) >= OF_NAMES[operation.name]:
-                assert code in (Code.OK, Code.BAD_REQUEST), operation.name
+                served = Code.CONDITION if operation.is_condition else Code.OK
+                assert code in (served, Code.BAD_REQUEST), operation.name
             else:
                 is_id = operation.name in ("LOOKUP_ID", "NAME")  # It is answered like one that means nothing.
                 assert code == (Code.CONDITION if is_id else Code.DENIED), operation.name

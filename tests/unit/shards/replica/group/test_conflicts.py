@@ -187,7 +187,8 @@ def test_prepares_with_outdated_revisions_fail_in_one_entry(name, operation, arg
         assert not leader.admits(leader.part(name, operation, *args, revision, body=body), prepares=True)
     assert leader.codes() == {}
     finish(False)
-    assert leader.codes() == {0: Code.CONDITION, 3: Code.CONDITION, 1: Code.OK}
+    shared = {2: Code.OK} if operation == "HAS_REVISION" else {}
+    assert leader.codes() == {0: Code.CONDITION, 3: Code.CONDITION, 1: Code.OK, **shared}
 
 
 def test_prepares_that_expect_another_value_or_none_fail_in_one_entry():

@@ -108,7 +108,7 @@ def test_a_command_that_also_stores_is_refused_and_told_what_makes_room(
 @pytest.mark.parametrize("op", [CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT])
 @pytest.mark.parametrize("name", ["map", "sorted_map", "value"])
 def test_the_check_of_a_revision_needs_level_15_and_no_space(name: str, op: int) -> None:
-    (query,) = (at for at, one in OPERATIONS[TYPES[name]].queries.items() if one.is_condition)
+    (query,) = (at for at, one in OPERATIONS[TYPES[name]].queries.items() if one.name == "HAS_REVISION")
     part = Part(
         PRIMITIVE.revision, TYPES[name], query, PartKind.QUERY, [0] if name == "value" else [KEY, 0], b""
     )

@@ -1,0 +1,197 @@
+"""What one run of an ``atomically`` function has read and written, and the steps that check and commit it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, TooLarge
+from quorate.primitives.handles.handle import LINEARIZABLE
+from quorate.primitives.handles.many import everywhere, fetch_many
+from quorate.primitives.handles.ranges import Bounds, Row
+from quorate.primitives.handles.steps import ReadStep, Step
+from quorate.primitives.replicated.sorted_entries import CHECKED_MAX, QueryOp, digest_range
+from quorate.primitives.types.counter import machine as counters
+from quorate.primitives.types.counter.handle import Counter
+from quorate.primitives.types.map import machine as maps
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.types.value import machine as values
+from quorate.primitives.types.value.handle import Value
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.operations import ENTRY_HEADER
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import Answer
+
+Name = tuple[str, str]
+"""A primitive's namespace and name. Two handles may name one primitive."""
+Place = tuple[str, str, Any]
+"""A name, and an encoded key or the bounds of a range."""
+
+# --- Reads ------------------------------------------------------------------------------------------------
+# Each is linearizable, and can be a step.
+
+
+async def read_row(handle: Map | Value | Counter, key: bytes) -> bytes | None:
+    """Returns an entry with its header, or a counter's number; None if it is absent."""
+    if isinstance(handle, Map):
+        answer = await handle._port.query(handle._ref, maps.QueryOp.GET, [key], key=key)
+    else:
+        op = values.QueryOp.GET if isinstance(handle, Value) else counters.QueryOp.GET
+        answer = await handle._port.query(handle._ref, op, [])
+    return answer.result if answer is not None and answer.code == Code.OK else None
+
+
+async def read_rows(handle: Map | Value | Counter, keys: list[bytes]) -> list[bytes | None]:
+    """Like :func:`read_row`, for several keys."""
+    if len(keys) == 1:
+        return [await read_row(handle, keys[0])]
+    return await fetch_many(handle._port, handle._ref, maps.QueryOp.GET_MANY, keys, LINEARIZABLE)
+
+
+async def read_pages(query: Callable[[list[Any]], Awaitable[Answer | None]], bounds: Bounds) -> list[Row]:
+    """Returns one partition's entries of a range, but stops when it has too many to check."""
+    rows: list[Row] = []
+    start = bounds.start
+    while True:
+        answer = await query([start, bounds.end, PAGE_ROWS_MAX, True, False])
+        page, has_more = ([], False) if answer is None else decode_page(answer.result)
+        rows += page
+        if not has_more or len(rows) > CHECKED_MAX:
+            return rows
+        start = rows[-1][0] + b"\x00"
+
+
+async def read_range(handle: Map, bounds: Bounds) -> list[Row]:
+    """Returns the entries of a range in order, each with its header."""
+    port, ref = handle._port, handle._ref
+    if (step := port.gathering.step) is not None:
+        step.depend_on(lambda event: bounds.contains(event.key))
+
+    def read(at: int) -> Awaitable[list[Row]]:
+        return read_pages(lambda args: port.query(ref, QueryOp.RANGE, args, partition=at), bounds)
+
+    return sorted([row for rows in await everywhere(port, ref, read) for row in rows])
+
+
+async def check_range(handle: Map, bounds: Bounds, rows: list[Row]) -> bool:
+    """Returns whether a range has exactly these entries, with these revisions."""
+    port, ref = handle._port, handle._ref
+    found, shares = ref.last, dict[int, list[Row]]()
+    for row in rows:
+        shares.setdefault(0 if found is None else port._locate(found, row[0])[1], []).append(row)
+
+    async def check(at: int) -> bool:
+        args = [bounds.start, bounds.end, digest_range(shares.get(at, []))]
+        answer = await port.query(ref, QueryOp.HAS_RANGE, args, partition=at)
+        return not rows if answer is None else answer.code == Code.OK
+
+    return all(await everywhere(port, ref, check))
+
+
+async def check_number(handle: Counter, number: int) -> bool:
+    """Returns whether a counter has this number."""
+    answer = await handle._port.query(handle._ref, counters.QueryOp.HAS_NUMBER, [number])
+    return not number if answer is None else answer.code == Code.OK
+
+
+# --- What a run knows -------------------------------------------------------------------------------------
+
+
+class Entry:
+    """An entry of a map, a value or a counter, as one run of the function knows it."""
+
+    __slots__ = ("body", "handle", "has_step", "key", "place", "revision", "write")
+
+    def __init__(self, handle: Any, key: tuple[Any, ...], place: Place, has_step: bool) -> None:
+        self.handle: Final = handle
+        self.key: Final = key
+        """As the first arguments of the handle's methods, so a value has none."""
+        self.place: Final = place
+        self.revision: int | None = None
+        """None: it was not read. 0: it was absent. A counter has none, and counts as 1."""
+        self.body: bytes | None = None
+        """The encoded value that was read."""
+        self.write: Write | None = None
+        """The last write, unless a step has followed it."""
+        self.has_step = has_step
+        """Whether a step may have changed it."""
+
+    def __str__(self) -> str:
+        return f"{self.key[0]!r} of {self.handle!r}" if self.key else repr(self.handle)
+
+    def note(self, row: bytes | None) -> None:
+        if self.revision is not None:  # Another task of the function has read it meanwhile.
+            return
+        if isinstance(self.handle, Counter):
+            self.revision, self.body = 1, row
+        else:
+            self.revision = 0 if row is None else ENTRY_HEADER.unpack_from(row)[0]
+            self.body = None if row is None else row[ENTRY_HEADER.size :]
+
+    def read(self) -> Step[Any]:
+        return ReadStep(self.handle, read_row, (self.handle, self.place[2]), {})
+
+    def check(self) -> Step[Any]:
+        if isinstance(self.handle, Counter):
+            return Step(self.handle, check_number, (self.handle, decode_number(self.body)), {})
+        return Step(self.handle, self.handle.check, self.key, {"revision": self.revision})
+
+
+def decode_number(body: bytes | None) -> int:
+    """Returns a counter's number."""
+    return 0 if body is None else int(counters.NUMBER.unpack(body)[0])
+
+
+class Range:
+    """A range of a sorted map, as one run of the function has read it."""
+
+    __slots__ = ("bounds", "handle", "place", "rows")
+
+    def __init__(self, handle: Map, bounds: Bounds, rows: list[Row]) -> None:
+        """Raises TooLarge."""
+        self.handle: Final = handle
+        self.bounds: Final = bounds
+        self.place: Final[Place] = handle._ref.namespace, handle._ref.name, bounds
+        self.rows: Final = rows
+        if len(rows) > CHECKED_MAX:
+            raise TooLarge(f"{self} has over {CHECKED_MAX:,} entries: give tx.range narrower bounds")
+
+    def __str__(self) -> str:
+        return f"the range {self.bounds.describe()} of {self.handle!r}"
+
+    def read(self) -> Step[Any]:
+        return ReadStep(self.handle, read_range, (self.handle, self.bounds), {})
+
+    def check(self) -> Step[Any]:
+        return Step(self.handle, check_range, (self.handle, self.bounds, self.rows), {})
+
+
+Read = Entry | Range
+
+
+class Write:
+    """The outcome of an entry's consecutive puts and removals."""
+
+    __slots__ = ("body", "entry", "handle", "is_first", "options", "value")
+
+    def __init__(self, entry: Entry) -> None:
+        self.entry: Final = entry
+        self.is_first: Final = not entry.has_step
+        """Whether it meets the entry as that was read, so that it can check the revision itself."""
+        self.handle = entry.handle
+        self.body: bytes | None = None
+        """None: it removes the entry."""
+        self.value: Any = None
+        self.options: dict[str, Any] = {}
+
+    def as_step(self) -> Step[Any]:
+        revision = self.entry.revision if self.is_first else None
+        handle, key, is_map = self.handle, self.entry.key, isinstance(self.handle, Map)
+        if self.body is None:
+            method = handle.check if not revision else handle.remove if is_map else handle.unset
+            return Step(handle, method, key, {"revision": revision})
+        if revision is None:
+            return Step(handle, handle.put if is_map else handle.set, (*key, self.value), self.options)
+        if is_map and not revision:
+            return Step(handle, handle.put_if_absent, (*key, self.value), self.options)
+        return Step(handle, handle.replace, (*key, self.value), {"revision": revision, **self.options})
