@@ -1,4 +1,4 @@
-"""Transactions of release 1.2 that are in progress survive a rolling upgrade, and the raising of the level."""
+"""Transactions of release 1.2 that are in progress survive a rolling upgrade and the new level."""
 
 from __future__ import annotations
 

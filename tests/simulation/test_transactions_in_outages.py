@@ -97,8 +97,9 @@ def test_a_snapshot_of_a_whole_map_leaves_out_the_partitions_of_a_dead_group():
     run_with_outage(tell)
 
 
+@pytest.mark.parametrize("after_s", [0.2, 8])
 @pytest.mark.parametrize("writes", [False, True])
-def test_a_call_that_waits_for_a_reservation_blames_no_group(writes):
+def test_a_call_that_waits_for_a_reservation_blames_no_group(writes, after_s):
     async def tell(outage, stalling, waiting):
         low = await outage.make_value(lambda slot: slot < 8000 and outage.survives(slot))
         high = await outage.make_value(lambda slot: slot > 8000 and not outage.survives(slot))
@@ -110,7 +111,7 @@ def test_a_call_that_waits_for_a_reservation_blames_no_group(writes):
             outage.story.cluster.crash(node)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(write)  # Its client has not noticed the outage yet.
-            await trio.sleep(8)
+            await trio.sleep(after_s)
             nursery.start_soon(partial(value.set, 2) if writes else value.get)
             await trio.sleep(1.2)
             for _ in range(100):
