@@ -87,6 +87,15 @@ async def transactions(client: quorate.Client, users: quorate.Map[User], plain: 
 
     assert_type(await client.atomically(birthday), int)
 
+    async def book(tx: quorate.Transaction, hour: int) -> quorate.StepResult[int]:
+        for _, guest in await tx.range(client.sorted_map("bookings", type=User), hour, hour + 1):
+            assert_type(guest, User)
+        assert_type(await tx.get(client.counter("free")), int)
+        return tx.step(users.put, "ann", ANN)
+
+    assert_type((await client.atomically(book, 14, runs=20)).result, int)
+    await client.atomically(book, "noon")  # type: ignore
+
 
 async def untyped(
     m: quorate.Map,
