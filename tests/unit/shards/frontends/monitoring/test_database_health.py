@@ -130,6 +130,14 @@ def knowing(name, machines, role="standby", **fields):
     return report(name, role, ports=Ports({}, None, b"", machines=tuple(machines)).encode(), **fields)
 
 
+@pytest.mark.parametrize(("machines", "lacked"), [("", ["A"]), ("A", [])])
+def test_a_new_standby_knows_what_it_lacks_before_its_next_report(machines, lacked):
+    reports = [knowing("p0", "A", "active"), knowing("p1", "", "loading")]
+    roles = SimpleNamespace(id=b"p1", role="standby", ports=knowing("p1", machines).ports)
+    roles.journal_state = JournalState(HEAD, 0, 1, False, MIB, reports)
+    assert DatabaseProcess(roles, str, "quorate").lacked_machines == lacked
+
+
 def test_an_active_process_warns_that_it_lacks_a_machine_of_another():
     def warning(*reports):
         journal_state = JournalState(HEAD, 0, 1, False, MIB, reports)
@@ -294,7 +302,7 @@ def test_a_standby_is_ready_only_while_it_keeps_up(lag_ms, overdue_ms, problems)
         HEAD, 0, 1, False, MIB, [report("p0", lag_ms=lag_ms), report("p1", lag_ms=9000)]
     )
     roles = SimpleNamespace(
-        id=b"p0", role="standby", problem="", journal_state=journal_state, overdue_ms=overdue_ms
+        id=b"p0", role="standby", problem="", journal_state=journal_state, overdue_ms=overdue_ms, ports=""
     )
     found = standby_checks(DatabaseProcess(roles, str, "quorate"))
     assert [check.problem for check in found if check.problem] == problems
