@@ -131,6 +131,18 @@ async def test_a_range_has_at_most_1000_entries_in_any_number_of_pages(client, p
         await client.atomically(lambda tx: tx.range(entries, 0))
 
 
+async def test_full_ranges_of_one_slot_share_no_limit(client):
+    entries = client.sorted_map("entries")
+    await entries.put_many(dict.fromkeys(range(6000), 0))
+
+    async def count(tx, writes):
+        if writes:
+            tx.put(client.value("counted"), True)
+        return [len(await tx.range(entries, start, start + 1000)) for start in range(0, 6000, 1000)]
+
+    assert await client.atomically(count, False) == await client.atomically(count, True) == [1000] * 6
+
+
 async def test_a_change_of_an_earlier_page_is_noticed_behind_a_newer_entry(client, monkeypatch):
     entries, query, seen = client.sorted_map("entries"), client.query, []
     await entries.put_many(dict.fromkeys(range(3), bytes(200_000)))
