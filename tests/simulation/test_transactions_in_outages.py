@@ -32,10 +32,10 @@ class Outage:
             if fits((await self.client.admin("primitive-info", name))["partitions"][0]["slot"]):
                 return name
 
-    async def begin(self):
+    async def begin(self, age_s):
         for node in self.down:
             self.story.cluster.crash(node)
-        await trio.sleep(15)
+        await trio.sleep(age_s)
 
 
 def run_with_outage(tell):
@@ -47,8 +47,9 @@ def run_with_outage(tell):
     Story(begin, groups=5, nodes=5).run()
 
 
+@pytest.mark.parametrize("age_s", [1.1, 15])
 @pytest.mark.parametrize("has_used_the_group", [False, True])
-def test_a_transaction_that_needs_a_dead_group_reserves_nothing(has_used_the_group):
+def test_a_transaction_that_needs_a_dead_group_reserves_nothing(has_used_the_group, age_s):
     async def tell(outage, doomed, bystander):
         alive = await outage.make_value(lambda slot: slot < 8000 and outage.survives(slot))
         dead = await outage.make_value(lambda slot: slot > 8000 and not outage.survives(slot))
@@ -56,7 +57,7 @@ def test_a_transaction_that_needs_a_dead_group_reserves_nothing(has_used_the_gro
         write = partial(doomed.transact, *[step(value.set, 1) for value in values], across_groups=True)
         for value in values:
             await (value.set(0) if has_used_the_group else value.get())
-        await outage.begin()
+        await outage.begin(age_s)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(write)
             for number in range(20):
@@ -71,12 +72,12 @@ def test_a_transaction_that_needs_a_dead_group_reserves_nothing(has_used_the_gro
     run_with_outage(tell)
 
 
-def test_a_snapshot_of_a_whole_map_leaves_out_the_partitions_of_a_dead_group():
+@pytest.mark.parametrize("age_s", [1.1, 15])
+def test_a_snapshot_of_a_whole_map_leaves_out_the_partitions_of_a_dead_group(age_s):
     async def tell(outage, reader, writer):
         last = await outage.make_value(outage.survives)
         entries = reader.map("entries")
-        await writer.map("entries").put_many(dict.fromkeys(range(100), "old"))
-        await entries.get(0)
+        await entries.put_many(dict.fromkeys(range(100), "old"))
         found = entries._ref.last
         slots = [
             locate(outage.map.salt, found.primitive, found.spread, encode_key(key))[0] for key in range(100)
@@ -90,7 +91,7 @@ def test_a_snapshot_of_a_whole_map_leaves_out_the_partitions_of_a_dead_group():
             await writer.map("entries").put(keys[at], "new")
             return at, await tx.get(entries, keys[at])
 
-        await outage.begin()
+        await outage.begin(age_s)
         with trio.fail_after(30):
             assert await reader.atomically(report, runs=3) == (2, "old")
 
