@@ -41,8 +41,7 @@ def stuck_reservations(
 
 
 def reservation_warnings(drivers: Iterable[GroupDriver], shard_map: ShardMap) -> list[str]:
-    """Returns a warning for each deciding group. It has no count or age: the text becomes an alert's label,
-    and each change would restart that alert."""
+    """Returns a warning for each deciding group."""
     stuck = stuck_reservations(drivers, shard_map)
     warnings = []
     for decider in sorted(stuck)[:WARNINGS_MAX]:

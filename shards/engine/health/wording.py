@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -10,6 +11,9 @@ from quorate.shards.engine.health.facts import NodeRow
 from quorate.shards.replica.system.hosts import host_of_node
 
 GROUPS_NAMED_MAX: Final = 6
+_GROUP_LIST: Final = re.compile(r"(?<= groups) \([\d, …]+\)")
+_NUMBER: Final = re.compile(r"(?<![^\s(])(?<![Gg]roup )\d[\d,]*(?:\.\d+)?(?<!,)(?![.:,-]?\d)")
+"""Matches a number at the start of a word, but not a group's, and no address, date or version."""
 
 
 class Reason(NamedTuple):
@@ -29,12 +33,18 @@ class Reason(NamedTuple):
     """Whether this problem can keep a command waiting. The finding must then name the node and the remedy;
     see ``waits.py``."""
     figures: str = ""
-    """A sentence with numbers that keep changing. Metrics omit it, or each value would be a new series."""
+    """A sentence that consists of measurements. Metrics omit it."""
 
     @property
     def details(self) -> str:
         """All that people read after ``text``."""
         return f"{self.more} {self.figures}".strip()
+
+
+def mask_numbers(text: str) -> str:
+    """Returns a text for a metric's label, with ``N`` for each measurement. Prometheus takes a changed label
+    for a new series, and restarts the alert's wait."""
+    return _NUMBER.sub("N", _GROUP_LIST.sub("", text))
 
 
 def by_host(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:

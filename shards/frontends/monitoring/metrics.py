@@ -26,7 +26,7 @@ from quorate.router.wire.status import Backup, Database
 from quorate.shards.engine.admin.status import ROLES
 from quorate.shards.engine.health.readiness import is_ready
 from quorate.shards.engine.health.reservations import STUCK_MS, stuck_reservations
-from quorate.shards.engine.health.wording import Reason
+from quorate.shards.engine.health.wording import Reason, mask_numbers
 from quorate.shards.frontends.monitoring.health import node_checks
 from quorate.shards.frontends.monitoring.measured import ApiCounts, CertificateNews, MeasuredNode, OnDatabase
 from quorate.shards.replica.group.group_driver import GroupDriver
@@ -140,7 +140,9 @@ def _info(now: Measurement) -> list[Sample]:
 
 
 def _problems(now: Measurement) -> list[Sample]:
-    return [((one.weight, one.text, one.more), 1) for one in now.health if not one.names_data]
+    shown = (one for one in now.health if not one.names_data)
+    labels = ((one.weight, mask_numbers(one.text), mask_numbers(one.more)) for one in shown)
+    return [(one, 1) for one in dict.fromkeys(labels)]
 
 
 def _calls(now: Measurement) -> Iterator[Sample]:
@@ -288,8 +290,8 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         "1 for each problem that `quorate status` lists. Only the leader of group 0 has it.",
         _problems,
         ("weight", "problem", "advice"),
-        notes="Problems that name a namespace or a primitive are left out. Alert on the weights `bad` and "
-        "`warning`.",
+        notes="Problems that name a namespace or a primitive are left out, and `N` replaces each "
+        "measurement. Alert on the weights `bad` and `warning`.",
     ),
     Family(
         "calls_total",
