@@ -11,6 +11,10 @@ from quorate.ops.cli.values import parse_seconds, parse_whole
 
 EVERY_S_MIN: Final = 60.0
 _FORM: Final = re.compile(r"(?P<directory>.+?)(?:\s+every\s+(?P<every>\S+))?(?:\s+keep\s+(?P<keep>\S+))?")
+_SCHEDULE: Final = re.compile(
+    r"\s(?:every|keep)[\s=:]*\d|\severy\s.*\b(?:minute|hour|day|night|week)s?\b|[,;]$", re.IGNORECASE
+)
+"""Matches the name of a directory that is probably a mistyped schedule."""
 
 
 class Plan(NamedTuple):
@@ -31,6 +35,8 @@ def parse_plan(text: str) -> Plan:
         directory = Path(found["directory"]).expanduser()
         if not directory.is_absolute():
             raise ValueError(f"{directory} is no full path")
+        if _SCHEDULE.search(found["directory"].rpartition("/")[2]):
+            raise ValueError(f"{directory.name!r} would be the directory (if it is, end it with a slash)")
         plan = Plan(directory)
         if found["every"] is not None:
             plan = plan._replace(every_s=parse_seconds(found["every"]))

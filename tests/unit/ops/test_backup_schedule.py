@@ -106,6 +106,20 @@ def test_a_plan_is_one_line() -> None:
             parse_plan(wrong)
 
 
+@pytest.mark.parametrize(
+    "name", ["b every 6 hours", "b Every 1h", "b keep 30 copies", "b every=6h", "b every six hours", "b,"]
+)
+def test_a_mistyped_schedule_is_no_directory_unless_a_slash_ends_it(name: str) -> None:
+    with pytest.raises(Failure, match="end it with a slash"):
+        parse_plan(f"/var/{name} keep 3")
+    assert parse_plan(f"/var/{name}/ keep 3") == Plan(Path("/var", name), keep=3)
+
+
+@pytest.mark.parametrize("path", ["/files to keep", "/of every single node", "/we keep 7 copies/quorate"])
+def test_a_directory_may_have_the_words_of_a_schedule(path: str) -> None:
+    assert parse_plan(path).directory == Path(path)
+
+
 async def test_a_node_warns_at_its_start_that_it_could_not_write_backups(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with capture_logs() as logged:

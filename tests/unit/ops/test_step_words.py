@@ -94,3 +94,16 @@ def test_invalid_json_is_refused_rather_than_stripped_of_its_quotes(text: str) -
 def test_json_that_is_nested_too_deeply_is_refused() -> None:
     with pytest.raises(ValueError, match="nested too deeply"):
         split_step("[" * 200_000)
+
+
+@pytest.mark.parametrize("text", ["set remove tags summer # winter stays", "queue offer mails a\t## to all"])
+def test_a_comment_after_a_step_is_refused_in_a_file(text):
+    with pytest.raises(ValueError, match="a line of its own"):
+        split_step(text, is_line=True)
+
+
+@pytest.mark.parametrize(
+    "text", ["set add tags #tag c#", "set add tags '#' a", "map put m k #", "a 'b # c' d"]
+)
+def test_other_hash_signs_in_a_file_are_data(text):
+    assert split_step(text, is_line=True) == shlex.split(text)
