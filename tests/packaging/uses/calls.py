@@ -94,7 +94,7 @@ async def transactions(client: quorate.Client, users: quorate.Map[User], plain: 
         return tx.step(users.put, "ann", ANN)
 
     assert_type((await client.atomically(book, 14, runs=20)).result, int)
-    await client.atomically(book, "noon")  # type: ignore
+    await client.atomically(book, "noon")  # type: ignore  # noqa: PGH003 (threads get another code)
 
 
 async def untyped(
