@@ -46,6 +46,8 @@ class Snapshot(NamedTuple):
     rows: dict[Place, Any]
     """An entry's row, or the rows of a range."""
     moments: dict[Name, Moment]
+    cluster_id: bytes | None
+    """A restored cluster lacks the latest writes, and its history does not show that."""
 
 
 async def take_snapshot(port: ClientPort, reads: list[Read], whole: dict[Name, Map]) -> Snapshot | None:
@@ -70,6 +72,7 @@ async def _try_snapshot(port: ClientPort, reads: list[Read], whole: dict[Name, M
     ]
     steps += [one.read() for one in reads]
     slots_max = SNAPSHOT_SLOTS_MAX if port._has_level(LEVEL_OF_SHARED_READS) else SLOTS_MAX
+    cluster_id = port._get_cluster_id()
     try:
         results = await TransactCall(port, steps, across_groups=True, slots_max=slots_max).run()
     except (NotApplied, TooLarge) as error:
@@ -77,7 +80,8 @@ async def _try_snapshot(port: ClientPort, reads: list[Read], whole: dict[Name, M
             return None
         raise
     moments = {name: one for name, one in zip(whole, results, strict=False) if isinstance(one, Moment)}
-    return Snapshot({one.place: row for one, row in zip(reads, results[len(whole) :], strict=True)}, moments)
+    rows = {one.place: row for one, row in zip(reads, results[len(whole) :], strict=True)}
+    return Snapshot(rows, moments, cluster_id)
 
 
 def _list_slots(port: ClientPort, found: Resolved | None) -> list[int]:

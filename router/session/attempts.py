@@ -21,6 +21,7 @@ from quorate.primitives.wire.ids import GroupId, Revision, SlotId
 from quorate.primitives.wire.records import Answer, SessionOp, Type
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
 from quorate.router.session.dispatcher import Dispatcher
+from quorate.router.session.waits import GroupWaits
 
 _TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
 _DONE: Final = Answer(Code.OK, Revision(0), b"")
@@ -102,6 +103,7 @@ class Coordinator:
         "_shares",
         "_state",
         "_ticket",
+        "_waits",
         "_withdraw",
         "_withdrawals",
         "answers",
@@ -109,9 +111,14 @@ class Coordinator:
     )
 
     def __init__(
-        self, dispatcher: Dispatcher, shares: list[Share], withdraw: Callable[[Call], Call | None]
+        self,
+        dispatcher: Dispatcher,
+        waits: GroupWaits,
+        shares: list[Share],
+        withdraw: Callable[[Call], Call | None],
     ) -> None:
         self._dispatcher: Final = dispatcher
+        self._waits: Final = waits
         self._shares: Final = shares
         self._withdraw: Final = withdraw
         self.call: Final = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.COMMIT, NO_ARGUMENTS, b"")
@@ -168,6 +175,8 @@ class Coordinator:
         call.deferred = call.is_kept = shares[at].grants or not decides
         if decides:
             self._enter(State.COMMITTING)
+        else:
+            self._waits.prepares[call] = now_ms
         self._commands.append(call)
         self._sent_ms = now_ms
         self._dispatcher.start(now_ms, call)
@@ -207,6 +216,7 @@ class Coordinator:
         self._tell_ending()
 
     def _answered(self, now_ms: int, call: Call) -> None:
+        self._waits.prepares.pop(call, None)
         answer, at = call.answer, len(self.answers)
         is_ok = answer is not None and answer.code == Code.OK
         self.answers.append(answer or _TRY_AGAIN)
@@ -302,6 +312,7 @@ class Coordinator:
 
     def _call_off(self, now_ms: int, call: Call) -> None:
         if self._state is State.PREPARING:
+            self._waits.give_up(now_ms, call)
             self._conclude(now_ms, Outcome.ABORTED, len(self.answers))
         if call.done:
             return

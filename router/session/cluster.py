@@ -34,7 +34,7 @@ class ClusterUpdates:
     """Updates the client's calls and watches when nodes send handshake replies, shard maps or lists of
     leaders."""
 
-    __slots__ = ("_boot_ids", "_cluster_id", "_connections", "_context", "_dispatcher", "_given", "_watches")
+    __slots__ = ("_boot_ids", "_connections", "_context", "_dispatcher", "_given", "_watches", "cluster_id")
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class ClusterUpdates:
         self._connections: Final = connections
         self._dispatcher: Final = dispatcher
         self._watches: Final = watches
-        self._cluster_id: bytes | None = None
+        self.cluster_id: bytes | None = None
         """The cluster's id, from the first WELCOME frame that a node sent."""
         self._boot_ids: list[bytes] = []
         """The last ``BOOTS_MAX`` distinct boot ids from nodes' WELCOME frames, newest first."""
@@ -58,11 +58,11 @@ class ClusterUpdates:
         """Returns the highest revisions that this client has seen, to send in its handshake with a node; None
         unless the cluster is known to have a single node. A node that stores its data in a database uses them
         to detect lost writes."""
-        if self._cluster_id is None or not self._connections.routes.is_of_one_node:
+        if self.cluster_id is None or not self._connections.routes.is_of_one_node:
             return None
         groups = sorted(self._dispatcher.groups.values(), key=lambda group: -group.used_ms)
         revisions = [(int(group.group), group.seen) for group in groups if group.seen]
-        return Seen(self._cluster_id, self._boot_ids, revisions[:SEEN_GROUPS_MAX])
+        return Seen(self.cluster_id, self._boot_ids, revisions[:SEEN_GROUPS_MAX])
 
     def on_welcome(self, now_ms: int, link: NodeLink, payload: bytes) -> bool:
         """Handles the handshake reply (WELCOME) by which a node accepts this client. Returns False if the
@@ -71,10 +71,10 @@ class ClusterUpdates:
         client."""
         welcome = decode_welcome(payload)
         link.protocol.negotiated = accept_welcome(welcome)
-        if self._cluster_id is None:
-            self._cluster_id = welcome.cluster_id
-        elif self._cluster_id != welcome.cluster_id:
-            if self._connections.routes.nodes or not is_successor(welcome.cluster_id, self._cluster_id):
+        if self.cluster_id is None:
+            self.cluster_id = welcome.cluster_id
+        elif self.cluster_id != welcome.cluster_id:
+            if self._connections.routes.nodes or not is_successor(welcome.cluster_id, self.cluster_id):
                 link.is_foreign = True
                 raise ProtocolError("it belongs to another cluster")
             self._on_successor(now_ms, welcome.cluster_id)
@@ -90,7 +90,7 @@ class ClusterUpdates:
         """Switches to a successor of the cluster, which was restored from a backup or recovered from one
         surviving node. All sessions have ended there, and it may lack writes that the old cluster
         acknowledged. Its revisions continue above the old cluster's."""
-        self._cluster_id = cluster_id
+        self.cluster_id = cluster_id
         # The backup may be of a lower level.
         self._context.has_level_of_holds = self._context.has_many_waits = False
         self._context.level = 0
@@ -134,7 +134,7 @@ class ClusterUpdates:
         shard_map = _decode_map(blob)
         routes, context, dispatcher = self._connections.routes, self._context, self._dispatcher
         previous = context.shard_map
-        if shard_map.cluster_id != self._cluster_id:
+        if shard_map.cluster_id != self.cluster_id:
             raise ProtocolError("the shard map belongs to another cluster")
         routes.learn(shard_map)
         context.shard_map = routes.shard_map

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Final
+
+from quorate.router.session.calls import Call
 
 WARN_MS: Final = 5000
 """A wait is logged once it has lasted this long, which is longer than an election takes."""
@@ -11,6 +14,8 @@ AGAIN_MS: Final = 60_000
 OVER_MS: Final = 3000
 """A wait that the nodes refuse is over when no refusal has come for this long. Retries are more frequent."""
 NAMED_MAX: Final = 5
+RESERVED_MS: Final = 1000
+"""A group that has a leader holds a PREPARE back for this long only because its data are reserved."""
 
 
 class _Wait:
@@ -24,10 +29,13 @@ class _Wait:
 class GroupWaits:
     """The reasons for which calls were lately refused or not answered, each a text that names a group."""
 
-    __slots__ = ("by_reason", "warnings")
+    __slots__ = ("by_reason", "prepares", "warnings")
 
     def __init__(self) -> None:
         self.by_reason: Final[dict[str, _Wait]] = {}
+        self.prepares: Final[dict[Call, int]] = {}
+        """The unanswered PREPAREs, each with its start. A leader tells only other calls why they wait, since
+        a refusal would end the attempt."""
         self.warnings: list[str] = []
         """The lines that the driver has to log."""
 
@@ -47,13 +55,27 @@ class GroupWaits:
         self.by_reason.pop(without_leader(group), None)
         self._drop_ended(now_ms)
 
+    def give_up(self, now_ms: int, prepare: Call) -> None:
+        """Records that the caller of a PREPARE has left. Its timeout may still ask for the reason."""
+        for reason in self._list_reserved(now_ms, self.by_reason):
+            self.note(now_ms, reason)
+        self.prepares.pop(prepare, None)
+
+    def _list_reserved(self, now_ms: int, known: Container[str]) -> set[str]:
+        return {
+            f"a transaction across groups has reserved their data in group {call.group}"
+            for call, since_ms in self.prepares.copy().items()
+            if now_ms - since_ms >= RESERVED_MS and without_leader(call.group) not in known
+        }
+
     def _drop_ended(self, now_ms: int) -> None:
         for reason in [reason for reason, wait in self.by_reason.items() if now_ms >= wait.until_ms]:
             del self.by_reason[reason]
 
     def reasons(self, now_ms: int) -> str:
         """Says which groups do not answer; empty if there is none. Any thread may call it."""
-        reasons = sorted([reason for reason, wait in self.by_reason.copy().items() if now_ms < wait.until_ms])
+        found = {reason for reason, wait in self.by_reason.copy().items() if now_ms < wait.until_ms}
+        reasons = sorted(found | self._list_reserved(now_ms, found))
         more = [f"{len(reasons) - NAMED_MAX} more"] if len(reasons) > NAMED_MAX else []
         return ", and ".join(reasons[:NAMED_MAX] + more)
 

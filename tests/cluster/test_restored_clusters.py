@@ -257,3 +257,35 @@ def test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones(tmp_path: 
         trio.run(main)
     finally:
         nodes[0].end()
+
+
+@pytest.mark.long("faults")
+def test_a_function_that_reads_a_snapshot_across_a_restore_runs_again(tmp_path: Path) -> None:
+    port, backup, new = free_port(1), str(tmp_path / "backup"), tmp_path / "new"
+    url, peer = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 100}"
+    nodes = [serve(tmp_path / "data", port, "--cluster", f"n1={peer}", "--groups", "2")]
+    seen: list[tuple[str, str]] = []
+
+    def report(tx) -> tuple[str, str]:
+        at = tx.get(last)
+        before = tx.get(entries, 2 * at)
+        if len(seen) < 2:  # The third run then has a snapshot of the whole map.
+            last.set(at + 1)
+        elif len(seen) == 2:
+            nodes[0].end(signal.SIGKILL)
+            run("snapshot", "restore", "--lock-wait=0", backup, str(new), "--name", "n1")
+            nodes[0] = serve(new, port, "--peer", peer)
+        seen.append((before, tx.get(entries, 2 * at + 1)))
+        return seen[-1]
+
+    try:
+        with quorate.blocking.connect(url) as client:
+            entries, last = client.map("entries"), client.value("last")
+            last.set(0)
+            entries.put_many(dict.fromkeys(range(6), "saved"))
+            run("snapshot", "save", backup, url=url)
+            entries.put_many(dict.fromkeys(range(6), "lost"))
+            assert client.atomically(report, timeout=4 * GUARD_S) == ("saved", "saved")
+            assert seen[2] == ("lost", "saved")
+    finally:
+        nodes[0].end()

@@ -99,21 +99,28 @@ def test_a_snapshot_of_a_whole_map_leaves_out_the_partitions_of_a_dead_group(age
 
 
 @pytest.mark.parametrize("after_s", [0.2, 8])
-@pytest.mark.parametrize("writes", [False, True])
-def test_a_call_that_waits_for_a_reservation_blames_no_group(writes, after_s):
+@pytest.mark.parametrize("kind", ["read", "write", "transaction"])
+def test_a_call_that_waits_for_a_reservation_blames_no_group(kind, after_s):
     async def tell(outage, stalling, waiting):
         low = await outage.make_value(lambda slot: slot < 8000 and outage.survives(slot))
         high = await outage.make_value(lambda slot: slot > 8000 and not outage.survives(slot))
         steps = [step(stalling.value(name).set, 1) for name in (low, high)]
         write, value = partial(stalling.transact, *steps, across_groups=True), waiting.value(low)
-        await write()
         await value.set(0)
+        other = waiting.value(await outage.make_value(lambda slot: slot > 8000 and outage.survives(slot)))
+        calls = {
+            "read": value.get,
+            "write": partial(value.set, 2),
+            "transaction": partial(waiting.transact, (value.set, 2), (other.set, 2), across_groups=True),
+        }
+        await other.set(0)
+        await write()
         for node in outage.down:
             outage.story.cluster.crash(node)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(write)  # Its client has not noticed the outage yet.
             await trio.sleep(after_s)
-            nursery.start_soon(partial(value.set, 2) if writes else value.get)
+            nursery.start_soon(calls[kind])
             await trio.sleep(1.2)
             for _ in range(100):
                 reason = waiting.driver.why_waiting()
@@ -121,5 +128,7 @@ def test_a_call_that_waits_for_a_reservation_blames_no_group(writes, after_s):
                 await trio.sleep(0.1)
             for node in outage.down:
                 outage.story.cluster.restart(node)
+        await trio.sleep(5)
+        assert not waiting.driver.why_waiting()
 
     run_with_outage(tell)
