@@ -41,10 +41,6 @@ EXCEPTIONS: Final[dict[str, str]] = {
     "test_a_standby_with_other_code_exits_at_its_start_or_at_its_takeover": (
         "A process with an edited class refused to start."
     ),
-    "tests/cluster/test_across_groups.py::"
-    "test_calls_on_several_partitions_give_as_steps_what_they_give_alone": (
-        "A read created a missing map, and then failed because that had too many partitions."
-    ),
     **{
         f"tests/cluster/test_atomically.py::test_a_read_beyond_the_snapshot_is_checked[{where}-900000]": (
             "No snapshot covered over 1.5 MiB, so writers could keep such a function running."

@@ -9,6 +9,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.handles.running_steps import begin, running_steps, waiting
 from quorate.primitives.handles.shares import divide
 from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.wire.attempt_records import SLOTS_MAX
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.records import Type
 from quorate.router.session.calls import Call, CallKind
@@ -32,7 +33,7 @@ async def begin_steps(client, given, *, commits):
     """The same for any steps in two slots, whose primitives the client has used."""
     steps = running_steps(client, given, True)
     begin(steps)
-    first, last = divide(client, waiting(steps)).encoded
+    first, last = divide(client, waiting(steps), SLOTS_MAX).encoded
     ticket = [next(_NUMBERS), (await client.shard_map()).epochs[last.slot], _LATE_REVISION]
     await _send(client, CatalogOp.PREPARE, [*ticket, last.slot], first)
     if commits:

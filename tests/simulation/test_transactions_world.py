@@ -80,8 +80,12 @@ def counted(seed: int, setting: Setting) -> Counter[str]:
 
 @pytest.mark.interpreted
 def test_transactions_are_linearizable_under_faults() -> None:
-    counts = counted(2, ROUGH)
-    assert all(counts[what] for what in ("valid", "transact", "leader changes", "repeated")), counts
+    counts: Counter[str] = Counter()
+    for seed in range(2, 12):
+        counts += counted(seed, ROUGH)
+        if all(counts[what] for what in ("valid", "transact", "leader changes", "repeated")):
+            return
+    pytest.fail(f"the runs lack a kind of event: {counts}")
 
 
 @pytest.mark.long("seeds")

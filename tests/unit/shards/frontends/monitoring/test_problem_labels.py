@@ -45,6 +45,7 @@ def test_names_stay_in_the_labels(text):
     assert mask_numbers(text) == text
 
 
+@pytest.mark.interpreted
 def test_problems_that_differ_only_in_figures_are_one_series():
     (family,) = [one for one in FAMILIES if one.name == "health_problem"]
     health = [Reason("bad", f"{name_groups(range(count))} lag.", f"Wait {count} s.") for count in (2, 9)]
