@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Container
 from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
@@ -105,9 +105,11 @@ class Catalog:
             async for one in listed:
                 yield Listing(one.name, kinds.get(one.type, f"type {one.type}"), one.revision, one.partitions)
 
-    async def listed(self, space: str, wanted: str, number: int) -> AsyncGenerator[Listed, None]:
+    async def listed(
+        self, space: str, wanted: str, number: int, skipped: Container[int] = ()
+    ) -> AsyncGenerator[Listed, None]:
         """Yields the names that begin with ``wanted`` in order, fetching a page of each group at a time.
-        ``number`` is their type, or 0 for all types."""
+        ``number`` is their type, or 0 for all types. It leaves out the names in the ``skipped`` groups."""
         driver = self._driver
         await driver.outcome(driver.core.catalog.map(driver.begin()))
         listed_by: ShardMap | None = None
@@ -120,7 +122,11 @@ class Catalog:
             previous, listed_by = listed_by, shard_map
             if previous is not shard_map and (previous is None or previous.moved_slots(shard_map)):
                 # Names have moved to other groups: go on behind the last one with the pages of all groups.
-                every = [_Pages(GroupId(group), last) for group in sorted(set(shard_map.owners))]
+                every = [
+                    _Pages(GroupId(group), last)
+                    for group in sorted(set(shard_map.owners))
+                    if group not in skipped
+                ]
                 await self._fetch(every, space, wanted, number)
                 continue
             waiting = [pages for pages in every if pages.found]

@@ -183,6 +183,8 @@ class NodeCondition(TypedDict, total=False):
     """By peer: why it is not connected."""
     full: dict[str, list[str]]
     """By namespace: the quotas that it has reached."""
+    stale_counts: int
+    """How many namespaces' usage is out of date. Only the leader of group 0 knows."""
     saves_backups: bool
     disk: DiskSpace
     dashboard: str | None
@@ -249,6 +251,67 @@ class ClaimedPartition(OfPrimitive):
     slot: int
     partition: int
     claims: list[Claim]
+
+
+class QueueFigures(TypedDict):
+    """A plain queue."""
+
+    namespace: str
+    name: str
+    size: int
+
+
+class WorkQueueFigures(TypedDict):
+    """A work queue. ``WorkStats`` explains the counts."""
+
+    namespace: str
+    name: str
+    ready: int
+    delayed: int
+    assigned: int
+    dead: int
+    waiting: int
+    submitted: int
+    completed: int
+    oldest_s: float | None
+    """How long the oldest ready task has waited; None if it became ready below feature level 16."""
+
+
+class ConsumerFigures(TypedDict):
+    """A named consumer of a log."""
+
+    namespace: str
+    name: str
+    consumer: str
+    lag: int
+    has_more: bool
+    """Whether the page leaves out other consumers of this log."""
+
+
+class QueuePage(TypedDict):
+    """``queues``."""
+
+    work_queues: list[WorkQueueFigures]
+    queues: list[QueueFigures]
+    consumers: list[ConsumerFigures]
+    following: bytes | None
+    """The cursor of the next page."""
+
+
+class RunningTask(OfSession):
+    """A task that a worker has."""
+
+    id: int
+    attempt: int
+    running_s: float | None
+    """None if it was taken below feature level 16."""
+
+
+class RunningPage(TypedDict):
+    """``running``."""
+
+    tasks: list[RunningTask]
+    following: bytes | None
 
 
 class BusyPrimitive(OfPrimitive):

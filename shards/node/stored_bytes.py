@@ -2,11 +2,15 @@
 
 It reads the rows in the store, a slice at a time, and only those of partitions that have changed since their
 last count. It counts the current content, so a row of the history counts only if it holds a current value.
+
+Each namespace has its own line of partitions, and the lines take turns slice by slice. So a large namespace
+does not delay the count of a small one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 import trio
@@ -61,6 +65,10 @@ class _Count(NamedTuple):
     slices after its last event, so its size is settled only when two counts agree."""
 
 
+_Line = dict[bytes, tuple[GroupId, float]]
+"""The targets to count, in order, each with its group and the time at which it became due."""
+
+
 class StoredBytes:
     """Counts the partitions that the leader of group 0 asks for."""
 
@@ -74,8 +82,10 @@ class StoredBytes:
         """The last count of each partition, by its ``layout.TARGET``."""
         self._asked: Final[dict[bytes, float]] = {}
         """When the leader of group 0 last asked for each partition."""
-        self._due: Final[dict[bytes, GroupId]] = {}
-        """The targets to count, in order, each with its group."""
+        self._due: Final[dict[bytes, _Line]] = {}
+        """The line of each target that waits for a count."""
+        self._new_lines: list[_Line] = []
+        self._turn: Final = trio.StrictFIFOLock()
         self._is_due = trio.Event()
         self._keeps_history: Final = {type_ for type_, machine in machines().items() if machine.KEEPS_HISTORY}
         self._without_events: Final = {
@@ -89,26 +99,43 @@ class StoredBytes:
         With ``renew``, it also schedules a new count of the partitions that may have changed.
 
         Besides the bytes, the result has ``partitions``, the number of their partitions in groups that this
-        node leads; ``uncounted``, how many of those have no count yet; and ``due``, how many wait for a new
-        count.
+        node leads; ``uncounted``, how many of those have no count yet; ``due``, how many wait for a new
+        count; and ``waited_s``, the longest such wait. ``bytes G`` and ``uncounted G`` are the shares of the
+        group G. All are numbers, since the leader of group 0 may run a release that adds them up.
         """
-        now = trio.current_time()
-        partitions = uncounted = due = size = 0
-        for target, group in self._led(primitives):
+        now, led = trio.current_time(), list(self._led(primitives))
+        if renew:
+            self._schedule(led, now)
+        sizes, uncounted = Counter[GroupId](), Counter[GroupId]()
+        for target, group in led:
+            count = self._counts.get(target)
+            sizes[group] += 0 if count is None else count.size
+            uncounted[group] += count is None
+        waits = [now - self._due[target][target][1] for target, _ in led if target in self._due]
+        return {
+            "partitions": len(led),
+            "uncounted": uncounted.total(),
+            "due": len(waits),
+            "waited_s": int(max(waits, default=0)),
+            Kind.BYTES: sizes.total(),
+            **{f"bytes {group}": size for group, size in sizes.items()},
+            **{f"uncounted {group}": count for group, count in uncounted.items()},
+        }
+
+    def _schedule(self, led: list[tuple[bytes, GroupId]], now: float) -> None:
+        """Adds the partitions that may have changed to their namespace's line. A request does not name the
+        namespace, so that is the line in which any of them still waits."""
+        running = next((self._due[target] for target, _ in led if target in self._due), None)
+        line: _Line = {} if running is None else running
+        for target, group in led:
             driver, count = self._groups[group], self._counts.get(target)
-            if renew:
-                self._asked[target] = now
-                if count is None or count[1:3] != (driver.epoch, driver.applying.flushed_index):
-                    self._due[target] = group
-            partitions += 1
-            due += target in self._due
-            if count is None:
-                uncounted += 1
-            else:
-                size += count.size
-        if self._due:
+            self._asked[target] = now
+            is_current = count is not None and count[1:3] == (driver.epoch, driver.applying.flushed_index)
+            if not is_current and target not in self._due:
+                line[target], self._due[target] = (group, now), line
+        if line and running is None:
+            self._new_lines.append(line)
             self._is_due.set()
-        return {"partitions": partitions, "uncounted": uncounted, "due": due, Kind.BYTES: size}
 
     def _led(self, primitives: bytes) -> Iterator[tuple[bytes, GroupId]]:
         """Yields the target and the group of each partition of ``primitives`` whose group this node leads."""
@@ -126,19 +153,29 @@ class StoredBytes:
 
     async def run(self) -> None:
         """Counts the partitions in ``_due``, until cancelled."""
-        while True:
-            if not self._due:
-                self._forget()
-                self._is_due = trio.Event()
+        async with trio.open_nursery() as nursery:
+            while True:
                 await self._is_due.wait()
-            target, group = next(iter(self._due.items()))
+                lines, self._new_lines, self._is_due = self._new_lines, [], trio.Event()
+                for line in lines:
+                    nursery.start_soon(self._count_line, line)
+                self._forget()
+
+    async def _count_line(self, line: _Line) -> None:
+        while line:
+            target, (group, _) = next(iter(line.items()))
             driver = self._groups.get(group)
             if driver is not None:
                 rows = self._store.state_snapshot(group, driver.epoch)
                 index = driver.applying.flushed_index
                 self._counts[target] = await self._count(target, rows, driver.epoch, index)
-            del self._due[target]
+            del line[target], self._due[target]
             await trio.lowlevel.checkpoint()
+
+    async def _pause(self) -> None:
+        """Lets the other lines read a slice each. Together they read no faster than one would."""
+        async with self._turn:
+            await trio.sleep(PAUSE_S)
 
     def _forget(self) -> None:
         """Forgets the counts that are not needed any more."""
@@ -159,17 +196,20 @@ class StoredBytes:
         keeps_history = instance[0] in self._keeps_history
         if events is not None:
             for table in tables or ():
-                events += U64.pack(await _sum(rows, target + bytes((table,))))
+                events += U64.pack(await _sum(rows, target + bytes((table,)), self._pause))
         if known is not None and (events is None or (known.epoch, known.events) != (epoch, events)):
             known = None
         if known is not None and known.is_settled:
             return known._replace(applied=index)
-        size = await _sum(rows, target) + await _sum(rows, history, live_only=not keeps_history)
+        size = await _sum(rows, target, self._pause)
+        size += await _sum(rows, history, self._pause, live_only=not keeps_history)
         is_settled = not keeps_history or (known is not None and known.size == size)
         return _Count(size, epoch, index, events, is_settled)
 
 
-async def _sum(rows: StateView, prefix: bytes, *, live_only: bool = False) -> int:
+async def _sum(
+    rows: StateView, prefix: bytes, pause: Callable[[], Awaitable[None]], *, live_only: bool = False
+) -> int:
     """Returns the total size of the rows under ``prefix``, not counting the prefix. With ``live_only``, the
     rows are events, and only those that hold a current value count. It reads them newest first, since each
     event names the one that it replaced."""
@@ -189,5 +229,5 @@ async def _sum(rows: StateView, prefix: bytes, *, live_only: bool = False) -> in
         read += len(row)
         if count >= SLICE_ROWS or read >= SLICE_BYTES:
             count = read = 0
-            await trio.sleep(PAUSE_S)
+            await pause()
     return size

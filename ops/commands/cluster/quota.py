@@ -13,7 +13,7 @@ $ quorate quota remove shop
 
 The columns are the namespace, its `keys`, their `quota`, and whether any limit is `reached`. Then come
 `bytes`, `waiting_calls` and `watches`, each with its quota. A table leaves out those that no namespace
-limits.
+limits. The last columns are the age of the count's oldest part in seconds, and whether it is `stale`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from quorate.ops.cli.exits import DONE, UsageError, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.commands.cluster.waits import changing, reading
-from quorate.shards.replica.system.quotas import KINDS, Kind, flag
+from quorate.shards.replica.system.quotas import AGE, KINDS, STALE, Kind, flag
 
 app: Final = App("quota", help="Quotas of namespaces: set, list, remove.")
 
@@ -57,7 +57,8 @@ async def set_(
     namespace
         The namespace. '' is the default one.
     keys
-        Keys, elements and entries of all its primitives together. An empty primitive counts as 1.
+        Keys, elements and entries of all its primitives together. An empty primitive counts as 1, and
+        so does a state machine.
     bytes
         The size of its keys and values, as they are stored.
     waiting_calls
@@ -127,5 +128,5 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
         for column in (used, quota)
         if common.write != "table" or any(row.get(quota) is not None for row in rows)
     ]
-    write_rows(common.write, (*_QUOTAS, *shown), rows)
+    write_rows(common.write, (*_QUOTAS, *shown, AGE, STALE), rows)
     return DONE

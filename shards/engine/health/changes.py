@@ -104,4 +104,13 @@ def about_settings(settings: Settings, members: str) -> list[Reason]:
                 names_data=True,
             )
         )
+    if settings.get("stale_counts"):
+        findings.append(
+            Reason(
+                "warning",
+                "The count of a namespace's usage is stale, so its quota acts on older figures.",
+                "A group is down, or the nodes cannot count fast enough. `quorate quota ls` names the "
+                "namespace.",
+            )
+        )
     return findings

@@ -61,6 +61,7 @@ class Settings(TypedDict, total=False):
 
     backup: Backup | None
     full: dict[str, list[str]]
+    stale_counts: int
     unused_level: int | None
     """A feature level that all nodes know, but that the cluster does not use yet."""
 

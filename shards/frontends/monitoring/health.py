@@ -22,7 +22,7 @@ from quorate.shards.engine.engine import Engine
 from quorate.shards.engine.health.readiness import Check, groups_to_replace, is_ready, lacks_quorum
 from quorate.shards.engine.health.reservations import reservation_warnings
 from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
-from quorate.shards.replica.system.quotas import quotas, reached
+from quorate.shards.replica.system.quotas import count_stale, quotas, reached
 from quorate.shards.replica.system.state import GROUPS_NAMED_MAX
 from quorate.shards.runtime.process.siblings import foreign_stores, missing_directory
 
@@ -202,6 +202,7 @@ def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
         "warnings": warnings,
         "unreachable": node.peers.problems(),
         "full": full,
+        "stale_counts": count_stale(node.engine.quota_use),
         "saves_backups": node.cluster.saves_backups,
         "disk": node.disk(),
         "dashboard": dashboard,

@@ -51,6 +51,9 @@ class Kind:
 KINDS: Final = (Kind.KEYS, Kind.BYTES, Kind.WAITING, Kind.WATCHES)
 STORING: Final = (Kind.KEYS, Kind.BYTES)
 """The quotas that stop calls which may store something."""
+AGE: Final = "age_s"
+STALE: Final = "stale"
+"""Beside the kinds, a namespace's usage has the age of its oldest part, and 1 if that is too old."""
 MAKES_ROOM: Final = "remove something (key spaces keep what was removed until `compact`)"
 REMEDIES: Final[Mapping[str, str]] = {
     Kind.KEYS: "remove some",
@@ -84,6 +87,11 @@ class Refusals(NamedTuple):
     """The refusals for each primitive whose namespace has reached a quota."""
     namespaces: Mapping[str, Over]
     """The refusals for each namespace in which no new primitives may be created."""
+
+
+def count_stale(usage: Mapping[str, Mapping[str, int]]) -> int:
+    """Returns the number of namespaces whose usage is out of date."""
+    return sum([used.get(STALE, 0) for used in usage.values()])
 
 
 def of_quotas(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -181,7 +189,7 @@ def _namespace_of_ids(name: str) -> str | None:
     return name.removeprefix(_IDS).partition("-")[2] if name.startswith(_IDS) else None
 
 
-def _ids(settings: Mapping[str, Any], namespace: str) -> Iterator[PrimitiveId]:
+def list_ids(settings: Mapping[str, Any], namespace: str) -> Iterator[PrimitiveId]:
     """Yields the ids of a namespace's primitives, which the cluster's settings list while the namespace has
     reached a quota. An id may be yielded twice."""
     yield from map(PrimitiveId.from_bytes, settings.get(_OVER + namespace, ()))
@@ -210,7 +218,7 @@ def refusals(settings: Mapping[str, Any]) -> Refusals:
         if over.storing is not None:
             namespaces[namespace] = over
         if any(over):
-            primitives.update(dict.fromkeys(_ids(settings, namespace), over))
+            primitives.update(dict.fromkeys(list_ids(settings, namespace), over))
     return Refusals(primitives, namespaces)
 
 

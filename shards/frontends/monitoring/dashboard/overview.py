@@ -211,6 +211,7 @@ def _settings(answers: Collection[NodeObservation]) -> Settings:
     return {
         "backup": latest["status"].get("backup") if is_scheduled else None,
         "full": latest.get("full", {}),
+        "stale_counts": max(answer.get("stale_counts", 0) for answer in answers),
     }
 
 

@@ -9,13 +9,13 @@ import pytest
 import trio
 
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.types.etcd.machine import Op
+from quorate.primitives.types.etcd.machine import EtcdMachine, Op
 from quorate.primitives.types.etcd.machine_revisions import GRACE_MS
 from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut
 from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.records import Type
 from quorate.shards.engine.admin.observing import PRIMITIVE
-from quorate.shards.node.stored_bytes import StoredBytes
+from quorate.shards.node.stored_bytes import PAUSE_S, StoredBytes
 from quorate.shards.replica.system.quotas import Kind
 from tests.fuzz.wrong_fields import KEY, right
 from tests.helpers.etcd_key_space import ALL, KeySpace
@@ -92,3 +92,20 @@ async def test_no_command_adds_rows_that_the_next_count_misses(type_: int, autoj
             await node.size()
             group.command(client, made.id, op, args, body, type=type_)
             assert await node.size() == await Node(made).size(), operation.name
+
+
+async def test_a_large_namespace_does_not_delay_the_count_of_a_small_one(autojump_clock: object) -> None:
+    large = KeySpace()
+    for first in range(0, 5000, 100):
+        large.run(*[EtcdPut(b"%04d" % number, b"x") for number in range(first, first + 100)])
+    small = large.group.create(large.client, "small", EtcdMachine.TYPE)
+    large.group.flush()
+    stored = Node(large).stored
+    questions = [PRIMITIVE.pack(*id, 0) for id in (large.id, small)]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(stored.run)
+        for question in questions:
+            stored.use(question, renew=True)
+        await trio.sleep(PAUSE_S)
+        assert [stored.use(question, renew=False)["uncounted"] for question in questions] == [1, 0]
+        nursery.cancel_scope.cancel()

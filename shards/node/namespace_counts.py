@@ -1,0 +1,252 @@
+"""Counts what one namespace uses in the whole cluster, for ``quotas.py``.
+
+A part that cannot be counted now keeps its last count: the names and keys in a group that is down, or the
+bytes that a new leader has yet to read. So an outage neither lifts a quota nor hides the growth elsewhere.
+The last counts are only in the memory of the node that leads group 0. Without them, a sum is a lower bound.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import aclosing
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+import trio
+
+from quorate.primitives.errors import ProtocolError, Unavailable
+from quorate.primitives.handles.handle import together
+from quorate.primitives.handles.reference import Resolved
+from quorate.primitives.host.catalog import Listed
+from quorate.primitives.registry import machines
+from quorate.primitives.types.work_queue.handle import WorkQueue
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision
+from quorate.primitives.wire.records import U64
+from quorate.router.client.client import Client
+from quorate.router.shardmap import ShardMap
+from quorate.router.slots import slot_of_name, slot_of_partition
+from quorate.shards.engine.admin.observing import PRIMITIVE
+from quorate.shards.replica.system.quotas import AGE, STALE, Kind
+
+ANSWER_S: Final = 3.0
+"""A group or a node that does not answer in this time counts as down."""
+RENEW_S: Final = 5.0
+"""How long to wait for the nodes to recount the partitions that have changed. After that, their previous
+counts are used."""
+ASK_S: Final = 0.25
+SILENT_S: Final = 30.0
+"""A count is stale once a part of it has been missing for this long."""
+BEHIND_S: Final = 900.0
+"""It is also stale once a changed partition has waited this long for its recount."""
+PARTITIONS_ASKED: Final = 4096
+"""The number of partitions in one request to a node, which then answers in a few milliseconds."""
+PRIMITIVES_ASKED: Final = 4096
+"""The number of primitives in one request, which must fit into 64 KiB."""
+FREE: Final = frozenset(type_ for type_, machine in machines().items() if machine.IDLE_MS)
+"""Types that store nothing for a quota, since the cluster removes them when they are idle."""
+_SIZE_OPS: Final = {
+    type_: op
+    for type_, machine in machines().items()
+    for op, operation in machine.OPERATIONS.queries.items()
+    if operation.name == "SIZE"
+}
+"""In all types with partitions, the answer to this query begins with the number of entries."""
+
+
+class Usage(NamedTuple):
+    """The result of a count."""
+
+    used: dict[str, int]
+    """By kind."""
+    incomplete: set[str]
+    """The kinds that lack a part which was never counted."""
+
+
+class NamespaceCount:
+    """The last counts of a namespace's parts."""
+
+    def __init__(self, namespace: str) -> None:
+        self._namespace: Final = namespace
+        self.primitives: dict[PrimitiveId, Listed] = {}
+        self._listed: set[GroupId] = set()
+        """The groups whose names are in ``primitives``."""
+        self._keys: dict[PrimitiveId, dict[int, int]] = {}
+        """By primitive and partition."""
+        self._bytes: dict[GroupId, int] = {}
+        self._counted: set[GroupId] = set()
+        """The groups in which all partitions have once been in ``_bytes``."""
+        self._whole_s = trio.current_time()
+        """When a count last had all its parts."""
+        self._waited_s = 0
+
+    def describe_age(self) -> dict[str, int]:
+        """Returns ``AGE`` and ``STALE``."""
+        silent_s = trio.current_time() - self._whole_s
+        is_stale = silent_s > SILENT_S or self._waited_s > BEHIND_S
+        return {AGE: int(silent_s) + self._waited_s, STALE: int(is_stale)}
+
+    async def count(self, client: Client, nodes: Collection[NodeId], kinds: Collection[str]) -> Usage:
+        """Raises Unavailable if a group goes down meanwhile."""
+        shard_map = await client.shard_map()
+        down = await _find_down(client, shard_map)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_await_outage, client, shard_map, down, nursery.cancel_scope)
+            usage = await self._count(client, shard_map, down, nodes, kinds)
+            nursery.cancel_scope.cancel()
+            return usage
+        raise Unavailable("a group has stopped answering")
+
+    async def _count(
+        self,
+        client: Client,
+        shard_map: ShardMap,
+        down: set[GroupId],
+        nodes: Collection[NodeId],
+        kinds: Collection[str],
+    ) -> Usage:
+        await self._list(client, shard_map, down)
+        stored = {id: one for id, one in self.primitives.items() if one.type not in FREE}
+        groups = {group for id, one in stored.items() for group in _list_groups(shard_map, id, one)}
+        is_listed = down <= self._listed
+        is_whole, usage = is_listed and not groups & down, Usage({}, set())
+        if Kind.KEYS in kinds:
+            self._keys = {id: self._keys.get(id, {}) for id in stored}
+            for id, one in stored.items():
+                await self._count_keys(
+                    client, id, one, [group in down for group in _list_groups(shard_map, id, one)]
+                )
+            usage.used[Kind.KEYS] = sum(max(1, sum(sizes.values())) for sizes in self._keys.values())
+            if not is_listed or any(
+                len(self._keys[id]) < max(1, one.partitions) for id, one in stored.items()
+            ):
+                usage.incomplete.add(Kind.KEYS)
+        self._waited_s = 0
+        if Kind.BYTES in kinds:
+            found = await _ask_stored(client, nodes, stored)
+            has_all = found["partitions"] == sum(max(1, one.partitions) for one in stored.values())
+            self._note_bytes(found, groups)
+            is_exact = has_all and not found["uncounted"]  # Nodes of release 1.2 give only this sum.
+            usage.used[Kind.BYTES] = found[Kind.BYTES] if is_exact else sum(self._bytes.values())
+            if not is_listed or not (is_exact or groups <= self._counted):
+                usage.incomplete.add(Kind.BYTES)
+            is_whole, self._waited_s = is_whole and has_all, found["waited_s"]
+        if present := [kind for kind in (Kind.WAITING, Kind.WATCHES) if kind in kinds]:
+            found = await _ask_nodes(client, nodes, self.primitives, renew=False)
+            usage.used.update({kind: found[kind] for kind in present})
+        if is_whole:
+            self._whole_s = trio.current_time()
+        return usage
+
+    async def _list(self, client: Client, shard_map: ShardMap, down: set[GroupId]) -> None:
+        primitives = {id: one for id, one in self.primitives.items() if shard_map.group(id.slot) in down}
+        async with aclosing(client._catalog.listed(self._namespace, "", 0, down)) as listed:
+            async for one in listed:
+                slot = slot_of_name(shard_map.salt, self._namespace, one.name)
+                primitives[PrimitiveId(slot, Revision(one.revision))] = one
+        self.primitives = primitives
+        self._listed |= shard_map.groups.keys() - down
+
+    async def _count_keys(self, client: Client, id: PrimitiveId, one: Listed, is_down: list[bool]) -> None:
+        """``is_down`` has an item for each partition."""
+        sizes = self._keys[id]
+        handle: Any = client.open(machines()[one.type].NAME, one.name)
+        if not one.partitions:
+            if not is_down[0]:
+                sizes[0] = await _read_size(handle)
+            return
+        ref = handle._ref.fixed(Resolved(id, one.partitions, b""))
+
+        async def ask(at: int) -> None:
+            answer = await client.query(ref, _SIZE_OPS[one.type], [], partition=at)
+            sizes[at] = 0 if answer is None else U64.unpack_from(answer.result)[0]
+
+        with trio.move_on_after(ANSWER_S):  # An unused partition needs the group of the name, too.
+            await together([partial(ask, at) for at in range(one.partitions) if not is_down[at]])
+
+    def _note_bytes(self, found: Mapping[str, int], groups: set[GroupId]) -> None:
+        self._bytes = {group: self._bytes.get(group, 0) for group in groups}
+        for group in groups:
+            if (size := found.get(f"bytes {group}")) is None:
+                continue
+            if found[f"uncounted {group}"]:
+                self._bytes[group] = max(self._bytes[group], size)
+            else:
+                self._bytes[group] = size
+                self._counted.add(group)
+
+
+def _list_groups(shard_map: ShardMap, id: PrimitiveId, one: Listed) -> list[GroupId]:
+    """Returns the group of each partition."""
+    slots = [slot_of_partition(shard_map.salt, id, at) for at in range(one.partitions)]
+    return [shard_map.group(slot) for slot in slots or [id.slot]]
+
+
+async def _find_down(client: Client, shard_map: ShardMap) -> set[GroupId]:
+    slots = {group: slot for slot, group in enumerate(shard_map.owners)}
+    return {shard_map.group(slot) for slot in await client._reach(list(slots.values()), ANSWER_S)}
+
+
+async def _await_outage(
+    client: Client, shard_map: ShardMap, down: set[GroupId], count: trio.CancelScope
+) -> None:
+    """Ends a count that would wait for ever."""
+    while True:
+        await trio.sleep(2 * RENEW_S)
+        if not await _find_down(client, shard_map) <= down:
+            count.cancel()
+
+
+async def _read_size(handle: Any) -> int:
+    """Returns the number of entries or elements that a primitive stores."""
+    if isinstance(handle, WorkQueue):  # Its size leaves out the dead letters.
+        stats = await handle.stats()
+        return stats.ready + stats.delayed + stats.assigned + stats.dead
+    return int(await handle.size()) if hasattr(handle, "size") else 0
+
+
+async def _ask_stored(
+    client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, Listed]
+) -> Counter[str]:
+    """Has the nodes recount the bytes, and waits a while for that."""
+    found = await _ask_nodes(client, nodes, primitives, renew=True)
+    latest = trio.current_time() + RENEW_S
+    while found["due"] and trio.current_time() < latest:
+        await trio.sleep(ASK_S)
+        found = await _ask_nodes(client, nodes, primitives, renew=False)
+    return found
+
+
+async def _ask_nodes(
+    client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, Listed], *, renew: bool
+) -> Counter[str]:
+    """Adds up the nodes' answers about the groups that they lead; see ``StoredBytes.use``."""
+    found, questions = Counter[str](), list(_encode_questions(primitives.items()))
+    for node in nodes:
+        own = Counter[str]()
+        try:
+            for question in questions:
+                with trio.fail_after(ANSWER_S):
+                    use = dict(await client.admin("use", node, renew, question))
+                found["waited_s"] = max(found["waited_s"], use.pop("waited_s", 0))
+                own.update(use)
+        except (ProtocolError, Unavailable, trio.TooSlowError):  # The caller misses its partitions.
+            continue
+        for what, count in own.items():
+            # While a leadership moves, two nodes may answer for one group.
+            found[what] = max(found[what], count) if " " in what else found[what] + count
+    return found
+
+
+def _encode_questions(primitives: Iterable[tuple[PrimitiveId, Listed]]) -> Iterator[bytes]:
+    """Encodes the primitives into requests of limited size."""
+    rows: list[bytes] = []
+    partitions = 0
+    for id, one in primitives:
+        rows.append(PRIMITIVE.pack(*id, one.partitions))
+        partitions += max(1, one.partitions)
+        if partitions >= PARTITIONS_ASKED or len(rows) >= PRIMITIVES_ASKED:
+            yield b"".join(rows)
+            rows, partitions = [], 0
+    if rows:
+        yield b"".join(rows)
