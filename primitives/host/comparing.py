@@ -29,10 +29,11 @@ from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import HOST_TARGET, TARGET, HostTimer
 from quorate.primitives.host.tables import BufferedTable, Tables
-from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
+from quorate.primitives.levels import LEVEL_OF_EFFECTS, LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64, Compare, encode_answer
+from quorate.primitives.wire.together import quote_for_shell
 
 CHECK_MS: Final = 3000
 """The delay from a state machine's change to the next checkpoint of its digest, in log time. A checkpoint
@@ -176,10 +177,12 @@ class Comparing:
         if not because or self._context.level < LEVEL_OF_INTERRUPTIONS:
             because = _DIFFERENT + differences(digests)
             because += f". Something in its class {stopped.kind} depends on the node"
+        is_quoted = self._context.level >= LEVEL_OF_EFFECTS  # Replicas store this text as an answer.
+        words = quote_for_shell(*self.find_name(instance)) if is_quoted else stopped.name
         return (
             f"the machine {stopped.name} was stopped {seconds} s ago, because {because}. Queries "
             f"still answer: save what you need, correct the class, restart the nodes with it, delete the "
-            f"machine (quorate primitive delete {stopped.name}) and create it anew"
+            f"machine (quorate primitive delete {words}) and create it anew"
         ).encode()
 
     def is_stopped(self, instance: Instance) -> bool:
@@ -352,10 +355,15 @@ class Comparing:
     def name(self, instance: Instance) -> str:
         """Returns the state machine's name as ``namespace/name``, or only the name if the namespace is
         empty."""
+        return "/".join(self.find_name(instance)).removeprefix("/")
+
+    def find_name(self, instance: Instance) -> tuple[str, str]:
+        """Returns the state machine's namespace and name."""
         slot, primitive, _ = instance.key
         catalog = self._instances.find((slot, CATALOG_ID, 0))
         row = None if catalog is None else catalog.table(IDS).get(U64.pack(primitive.revision))
-        return "" if row is None else row.decode().replace("\0", "/").removeprefix("/")
+        namespace, _, name = (row or b"").decode().partition("\0")
+        return namespace, name
 
 
 def is_inert(instance: Instance | None) -> bool:

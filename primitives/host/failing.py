@@ -27,6 +27,7 @@ class FailingMachine(NamedTuple):
     kind: str
     kept: int
     lost: int
+    namespace: str
 
 
 class Failing:
@@ -87,7 +88,11 @@ class Failing:
             elif (instance := self._instances.find(key)) is not None:
                 kept, lost = _counts(instance)
                 if kept:
-                    found.append(FailingMachine(name, instance.config.decode(errors="replace"), kept, lost))
+                    kind, namespace = (
+                        instance.config.decode(errors="replace"),
+                        self._comparing.find_name(instance)[0],
+                    )
+                    found.append(FailingMachine(name, kind, kept, lost, namespace))
         return sorted(found)
 
 

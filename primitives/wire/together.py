@@ -6,6 +6,7 @@ has a control character, so no name from before feature level 7 is mistaken for 
 
 from __future__ import annotations
 
+import shlex
 from typing import Final
 
 from quorate.primitives.errors import TooLarge
@@ -41,6 +42,13 @@ def check_full_name(name: str) -> str:
     if not isinstance(name, str) or SEPARATOR not in name:
         return check_name(name)
     return full_name(*split_name(name))
+
+
+def quote_for_shell(namespace: str, name: str) -> str:
+    """Returns the arguments that name a primitive in a command, given its full name."""
+    key, own = split_name(name)
+    words = [f"--{option}={text}" for option, text in (("namespace", namespace), ("together", key)) if text]
+    return shlex.join([*words, "--", own] if own.startswith("-") else [own, *words])
 
 
 def shown_name(name: str) -> str:

@@ -95,6 +95,7 @@ async def _ask(node: Node, common: CommonOptions, contents: dict[str, str], prob
             alarm.pop("machine", None)  # Its name is the user's.
         for failed in status.get("failed_calls", ()):
             failed.pop("machine", None)
+            failed.pop("namespace", None)
         status.pop("without_user", None)  # Clients' addresses.
         status.pop("unknown_names", None)  # The names in their certificates.
         if status.get("database", {}).get("lost_writes"):  # The text has a client's name.

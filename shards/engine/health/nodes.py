@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from quorate.primitives.wire.together import quote_for_shell
 from quorate.shards.engine.health.facts import NodeRow
 from quorate.shards.engine.health.reachability import about_links
 from quorate.shards.engine.health.wording import Reason, by_host, join_names
@@ -111,7 +112,9 @@ def _about_failed_calls(nodes: Sequence[NodeRow]) -> list[Reason]:
         calls = "a failed timer or hook" if kept == 1 else f"{kept} failed timers or hooks"
         more = f", and had no room for {lost} more" if lost else ""
         text = f"The state machine {name!r} has {calls}{more}."
-        remedy = "See `quorate machine failed`, and docs/runbook.md#quoratemachinecallsfailed."
+        namespace = machines[name].get("namespace", "")
+        words = quote_for_shell(namespace, name.removeprefix(f"{namespace}/") if namespace else name)
+        remedy = f"See `quorate machine failed {words}`, and docs/runbook.md#quoratemachinecallsfailed."
         findings.append(Reason("warning", text, remedy, "nodes", names_data=True))
     if len(machines) > FAILING_NAMED_MAX:
         text = "More state machines have failed timers or hooks."
