@@ -21,11 +21,13 @@ This page lists every metric that a node serves at `/metrics` on its admin endpo
 format. The [monitoring guide](docs/run/monitor.md) shows how to collect them, and the
 [runbook](docs/runbook.md) has an entry for each alert.
 
-Names, types and labels are stable: later releases only add to them. No label contains a key, a session or
-other user data. Counters start at 0 when the node starts, unless their entry says otherwise."""
+Names, types and labels are stable: later releases only add to them. No label contains a key, a value or a
+session, and only those of queues contain names. Counters start at 0 when the node starts, unless their entry
+says otherwise."""
 SECTIONS: Final = {
     "node_info": "Health",
     "calls_total": "Calls",
+    "work_queue_tasks": "Queues",
     "groups": "Groups and replication",
     "store_bytes": "Disk and memory",
     "sessions": "Sessions, watches and connections",
@@ -38,6 +40,9 @@ SECTIONS: Final = {
 }
 """The title of each section, by its first metric."""
 CONDITIONS: Final = {
+    "Queues": "The node that leads a queue's group reports it, so add up with `max without (instance)`. "
+    "Celery's work queue `celery/queue/NAME` has the `queue` NAME, and the rest of its name in `prefix`. "
+    "`together` is the key of a co-located primitive. Other queues lack these two labels.",
     "etcd API": "Only a node with `--etcd` has these metrics, once for each of its addresses.",
     "gRPC API": "Only a node with `--grpc` has these metrics.",
 }

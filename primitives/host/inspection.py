@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.host.catalog import is_listed
+from quorate.primitives.host.catalog import decode_listed_row, is_listed
 from quorate.primitives.host.comparing import is_inert
 from quorate.primitives.host.context import HOLDER, HostContext
 from quorate.primitives.host.deduplication import DeduplicationTable, Target
@@ -16,6 +16,7 @@ from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.timers import is_apart
+from quorate.primitives.replicated.machine import View
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U16, U32, U64
@@ -25,11 +26,12 @@ class Inspection:
     """Gives administrators read-only access to a group's state. Use it only while no log entry is being
     applied."""
 
-    __slots__ = ("_context", "_instances", "_sessions", "_tables")
+    __slots__ = ("_context", "_instances", "_sessions", "_slots", "_tables")
 
     def __init__(
-        self, tables: Tables, sessions: SessionTable, instances: Instances, context: HostContext
+        self, tables: Tables, sessions: SessionTable, instances: Instances, context: HostContext, slots: Slots
     ) -> None:
+        self._slots: Final = slots
         self._context: Final = context
         self._tables: Final = tables
         self._sessions: Final = sessions
@@ -135,6 +137,47 @@ class Inspection:
             names_max -= 1
         return counted, None
 
+    def list_pinned(
+        self, types: Container[int], start: bytes, names_max: int, found_max: int
+    ) -> tuple[list[tuple[str, str, int, Target]], bytes | None]:
+        """Lists the namespace, name, type and partition of the primitives of some types without partitions.
+        Pages are as in :meth:`count_namespaces`, and end after ``found_max`` such primitives."""
+        found: list[tuple[str, str, int, Target]] = []
+        catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))
+        if catalog is None:
+            return found, None
+        self._tables.begin_query()
+        for key, row in catalog.table(GROUP_NAMES).scan(start):
+            if not names_max or len(found) == found_max:
+                return found, key
+            names_max -= 1
+            slot, revision, type_, _ = decode_listed_row(row)
+            if type_ in types and slot in self._slots.epochs:  # Otherwise the slot is arriving, or has left.
+                namespace, _, name = key.decode().partition("\0")
+                found.append(
+                    (namespace, name, type_, (slot, PrimitiveId(SlotId(slot), Revision(revision)), 0))
+                )
+        return found, None
+
+    def open_view(self, target: Target) -> View | None:
+        """Returns a view of a partition, valid until the next call; None if the group does not have it."""
+        instance = self._instances.find(target)
+        if instance is None:
+            return None
+        self._context.begin(instance, 0, 0)
+        self._tables.begin_query()
+        return self._context
+
+    def get_offset_ms(self, slot: int) -> int:
+        """Returns how far a slot's log time is ahead of its group's."""
+        moved = self._slots.moved.get(slot)
+        return 0 if moved is None else moved.offset_ms
+
+    def get_session_id(self, slot: int, number: int) -> bytes:
+        """Returns the id of the live session that has this number in a slot."""
+        moved = self._slots.moved.get(slot)
+        return (self._sessions.alive if moved is None else moved.sessions.alive)[number].id
+
     def waited_for(self, waiting: Iterable[tuple[int, int]], rows_max: int) -> list[Target]:
         """Returns up to ``rows_max`` partitions in which sessions wait or hold something, such as a lock.
         ``waiting`` says where to search, as pairs of a session number and a slot."""
@@ -172,17 +215,11 @@ class Inspection:
     def claims(self, target: Target, claims_max: int) -> list[tuple[bytes, Claim]]:
         """Returns the first ``claims_max`` holders and waiters of a partition (see :meth:`Machine.claims`),
         each with the id of its session."""
-        instance = self._instances.find(target)
-        if instance is None:
+        instance, view = self._instances.find(target), self.open_view(target)
+        if instance is None or view is None:
             return []
-        self._context.begin(instance, 0, 0)
-        self._tables.begin_query()
-        moved = instance.moved
-        alive = self._sessions.alive if moved is None else moved.sessions.alive
-        return [
-            (alive[claim.session].id, claim)
-            for claim in islice(instance.machine.claims(self._context), claims_max)
-        ]
+        claims = islice(instance.machine.claims(view), claims_max)
+        return [(self.get_session_id(target[0], claim.session), claim) for claim in claims]
 
     def type_of(self, target: Target) -> int:
         """Returns the type of a partition's primitive; 0 if the group does not have it."""

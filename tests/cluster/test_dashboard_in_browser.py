@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import trio
 
 import quorate.blocking
 from quorate.bench.harness.nodes.cluster import NAMES
@@ -85,7 +86,18 @@ def test_the_dashboard_shows_a_cluster_and_its_failures_and_moves_leaders(
 
         # Narrow pages have no need to be moved sideways.
         window.show(320, dark=True)
-        for page in ("", "nodes", "groups", "slots", "waiting", "primitives", "sessions", "slow", "events"):
+        for page in (
+            "",
+            "nodes",
+            "groups",
+            "slots",
+            "waiting",
+            "queues",
+            "primitives",
+            "sessions",
+            "slow",
+            "events",
+        ):
             window.run("location.hash = arguments[0]", f"#/{page}")
             window.wait("return document.querySelector('main .page').children.length > 0")
             assert window.run("return document.documentElement.scrollWidth") <= 320, page
@@ -107,6 +119,60 @@ def test_the_dashboard_shows_a_cluster_and_its_failures_and_moves_leaders(
     # Without its node, the page says so.
     cluster.kill("n1")
     window.wait_for("n1 does not answer. This page shows how things were")
+
+
+def test_the_page_of_queues_leads_to_a_stuck_task_and_to_dead_letters(
+    window: Browser, cluster: Cluster, tmp_path: Path
+) -> None:
+    with quorate.blocking.connect(cluster.url(), name=EVIL, namespace="shop") as worker:
+        jobs = worker.work_queue(EVIL, attempts=1)
+        jobs.submit_many(["secret"] * 20)
+        for _ in range(16):
+            jobs.take().fail(error=EVIL)
+        worker.work_queue("mails").submit_many(["secret"] * 1200)
+        worker.queue("plain").offer("secret")
+        worker.log("audit").append_many(["secret"] * 3)
+        worker.log("audit").save(EVIL, 1)
+        with jobs.take():
+            window.show(1280)
+            window.open(f"http://127.0.0.1:{cluster.port + 5}/#/queues")
+            window.errors()  # Those of the test before.
+            for words in ("1,200", "Plain queues", "Consumers of logs", "<img src=x onerror"):
+                window.wait_for(words)
+            window.picture(tmp_path / "queues.png")
+            window.run("document.querySelector('tbody tr:has(.warning) a').click()")
+            window.wait_for("Running for")
+            window.wait("return document.querySelector('.who .label')?.innerText.startsWith('<img')")
+            errors = window.run(
+                "return [...document.querySelectorAll('.error')].map((one) => one.textContent)"
+            )
+            assert errors == [EVIL.replace("\u202e", "\\u202e")] * 16
+            assert "secret" not in window.text() and window.run("return document.images.length") == 0
+            window.picture(tmp_path / "queue.png")
+            window.show(320, dark=True)
+            assert window.run("return document.documentElement.scrollWidth") <= 320
+            window.picture(tmp_path / "narrow.png", whole=False)
+            assert window.errors() == []
+
+
+def test_a_standby_of_an_election_gets_no_badge(window: Browser, cluster: Cluster) -> None:
+    async def lead(client: quorate.Client) -> None:
+        async with client.election("leader").campaign():
+            await trio.sleep_forever()
+
+    async def show_both() -> None:
+        async with quorate.connect(cluster.url()) as client, trio.open_nursery() as nursery:
+            for _ in range(2):
+                nursery.start_soon(lead, client)
+                nursery.start_soon(client.lock("press").acquire)
+            await trio.to_thread.run_sync(window.open, f"http://127.0.0.1:{cluster.port + 5}/#/waiting")
+            await trio.to_thread.run_sync(
+                window.wait, "return document.querySelectorAll('.contended > li').length === 2"
+            )
+            assert window.run("return document.querySelector('nav [aria-current] .badge').innerText") == "1"
+            nursery.cancel_scope.cancel()
+
+    trio.run(show_both)
 
 
 def test_a_page_shows_answers_that_take_longer_than_its_pause_between_questions(

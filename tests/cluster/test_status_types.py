@@ -42,6 +42,13 @@ async def test_answers_have_the_declared_keys_and_no_others(tmp_path: Path) -> N
                 check(await client.admin("held", 1, session), list[answers.ClaimedPartition])
                 check(await client.admin("clients", 1, session), dict[str, answers.SessionClient])
                 check(await client.admin("primitive-info", "held"), answers.PrimitiveDescription)
+            await client.work_queue("jobs").submit_many([1, 2])
+            await client.queue("mails").offer(1)
+            async with await client.work_queue("jobs").take():
+                found = await client.admin("primitive-info", "jobs")
+                group = found["partitions"][0]["group"]
+                check(await client.admin("queues", group, b""), answers.QueuePage)
+                check(await client.admin("running", group, *found["id"], b""), answers.RunningPage)
             check(await client.admin("busiest", 1), answers.Busiest)
             check(await client.admin("observe", 1, "", 0), answers.NodeObservation)
 

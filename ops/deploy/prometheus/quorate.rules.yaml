@@ -123,6 +123,23 @@ groups:
         annotations:
           summary: "a namespace uses {{ $value | humanizePercentage }} of its quota of {{ $labels.kind }}"
           runbook: docs/runbook.md#quoratequotanearlimit
+      # It fires for 15 minutes. The second half is for a queue that has had dead letters from its first scrape on.
+      - alert: QuorateNewDeadLetters
+        expr: >-
+          max by (job, namespace, together, prefix, queue) (quorate_work_queue_tasks{state="dead"}) > min by (job, namespace, together, prefix, queue) (min_over_time(quorate_work_queue_tasks{state="dead"}[15m]))
+          or max by (job, namespace, together, prefix, queue) (quorate_work_queue_tasks{state="dead"}) > 0
+          unless max by (job, namespace, together, prefix, queue) (last_over_time(quorate_work_queue_tasks{state="dead"}[1d] offset 15m))
+        labels: {severity: warning}
+        annotations:
+          summary: 'the work queue "{{ $labels.queue }}" in the namespace "{{ $labels.namespace }}" has new dead letters, {{ $value }} in all'
+          runbook: docs/runbook.md#quoratenewdeadletters
+      - alert: QuorateTasksWaiting
+        expr: max by (job, namespace, together, prefix, queue) (quorate_work_queue_oldest_ready_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'a task of the work queue "{{ $labels.queue }}" in the namespace "{{ $labels.namespace }}" has waited {{ $value | humanizeDuration }} for a worker'
+          runbook: docs/runbook.md#quoratetaskswaiting
       - alert: QuorateAuditFailing
         expr: quorate_audit_failing > 0
         for: 1m

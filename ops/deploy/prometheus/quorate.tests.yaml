@@ -224,6 +224,40 @@ tests:
             exp_annotations:
               summary: "a namespace uses 95% of its quota of keys"
               runbook: docs/runbook.md#quoratequotanearlimit
+  # Old dead letters stay quiet when another node leads. One after a retry counts, and so does a new queue's.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_work_queue_tasks{instance="n1",job="quorate",namespace="shop",queue="old",state="dead"}', values: '5x28 stale'}
+      - {series: 'quorate_work_queue_tasks{instance="n2",job="quorate",namespace="shop",queue="old",state="dead"}', values: '_x31 5x30'}
+      - {series: 'quorate_work_queue_tasks{instance="n1",job="quorate",namespace="shop",queue="retried",state="dead"}', values: '9x25 0x3 1x30'}
+      - {series: 'quorate_work_queue_tasks{instance="n1",job="quorate",namespace="shop",queue="new",state="dead"}', values: '_x30 2x30'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: QuorateNewDeadLetters, exp_alerts: []}
+      - eval_time: 33m
+        alertname: QuorateNewDeadLetters
+        exp_alerts:
+          - exp_labels: {job: quorate, namespace: shop, queue: new, severity: warning}
+            exp_annotations:
+              summary: 'the work queue "new" in the namespace "shop" has new dead letters, 2 in all'
+              runbook: docs/runbook.md#quoratenewdeadletters
+          - exp_labels: {job: quorate, namespace: shop, queue: retried, severity: warning}
+            exp_annotations:
+              summary: 'the work queue "retried" in the namespace "shop" has new dead letters, 1 in all'
+              runbook: docs/runbook.md#quoratenewdeadletters
+      - {eval_time: 50m, alertname: QuorateNewDeadLetters, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_work_queue_oldest_ready_seconds{instance="n1",job="quorate",namespace="shop",queue="mails"}', values: '0+60x10'}
+      - {series: 'quorate_work_queue_oldest_ready_seconds{instance="n1",job="quorate",namespace="shop",queue="busy"}', values: '40x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: QuorateTasksWaiting, exp_alerts: []}
+      - eval_time: 8m
+        alertname: QuorateTasksWaiting
+        exp_alerts:
+          - exp_labels: {job: quorate, namespace: shop, queue: mails, severity: warning}
+            exp_annotations:
+              summary: 'a task of the work queue "mails" in the namespace "shop" has waited 8m 0s for a worker'
+              runbook: docs/runbook.md#quoratetaskswaiting
   - interval: 1m
     input_series:
       - {series: 'quorate_audit_failing{instance="n1",job="quorate"}', values: '0 1x5'}

@@ -107,6 +107,11 @@ def _state(view: View) -> _State:
     return _State() if row is None else tuple.__new__(_State, _STATE.unpack(row))
 
 
+def count_elements(view: View) -> int:
+    """Returns the queue's size."""
+    return _state(view).size
+
+
 def _save(ctx: Context, state: _State) -> None:
     ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state))
 

@@ -54,7 +54,8 @@ all reconnect at once."""
 READ_ONLY: Final[dict[str, int]] = {
     # None of these tells a session's id, since a client that knows it can release the session's locks.
     **dict.fromkeys(
-        ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces"), Right.READ
+        ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces", "queues"),
+        Right.READ,
     ),
     **dict.fromkeys(
         (
@@ -70,6 +71,7 @@ READ_ONLY: Final[dict[str, int]] = {
             "contended",
             "claims",
             "held",
+            "running",
             "use",
             "view",
         ),

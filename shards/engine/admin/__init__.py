@@ -5,7 +5,7 @@
 - ``group_admin.py``: groups, their sessions and leaderships
 - ``cluster_admin.py``, ``user_admin.py``: changes of the cluster's state, and of users, roles and tokens
 - ``settings_admin.py``, ``quota_admin.py``, ``drain_admin.py``: settings, quotas, and drained nodes
-- ``status.py``, ``observing.py``: what the status and the dashboard show
+- ``status.py``, ``observing.py``, ``queues.py``: what the status and the dashboard show
 - ``audited_requests.py``: records requests in the audit log
 - ``outcome.py``: a request's result: an answer with the records to log, or a refusal
 """

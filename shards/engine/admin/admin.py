@@ -334,7 +334,9 @@ class Administration:
         elif operation in self._of_cluster.operations:
             self._for_cluster(origin, operation, arguments)
         else:
-            self._under_way.reply(origin, self._observation.of_groups[operation](driver, arguments))
+            self._under_way.reply(
+                origin, self._observation.of_groups[operation](self._now_ms, driver, arguments)
+            )
 
     def _for_cluster(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
         """Runs an admin request about the cluster, on the leader of group 0. If the request changes

@@ -25,6 +25,8 @@ from quorate.router.wire.answers import (
     GroupReport,
     JournalPage,
     NodeObservation,
+    QueuePage,
+    RunningPage,
     SessionClient,
 )
 from quorate.router.wire.status import NodeStatus
@@ -32,6 +34,7 @@ from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.admin.group_admin import describe_replica
 from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS, Refusal, check_types
 from quorate.shards.engine.admin.pending_requests import Value
+from quorate.shards.engine.admin.queues import list_queues, list_running
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.surroundings import Process
 from quorate.shards.replica.system.access import Access, digest_of
@@ -120,15 +123,17 @@ class Observation:
         }
         """The handlers of operations that run on a named node, by operation name. Each takes the time, and
         the arguments after the node id."""
-        self.of_groups: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
+        self.of_groups: Final[dict[str, Callable[[int, GroupDriver, list[Any]], Value]]] = {
             "contended": self._contended,
             "claims": self._claims,
             "held": self._held,
             "name": self._name,
             "namespaces": self._namespaces,
+            "queues": self._list_queues,
+            "running": self._list_running,
         }
-        """The handlers of operations that run on a group's leader, by operation name. Each takes the group's
-        driver, and the arguments after the group id."""
+        """The handlers of operations that run on a group's leader, by operation name. Each takes the time,
+        the group's driver, and the arguments after the group id."""
 
     def _replicas(self) -> list[GroupReport]:
         """Describes the replicas on this node."""
@@ -254,7 +259,7 @@ class Observation:
         candidates = (self._name_of(driver, primitive) for driver in drivers if driver is not None)
         return next((name for name in candidates if name is not None), None)
 
-    def _contended(self, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
+    def _contended(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
         """Serves the admin request ``contended``, which has no arguments. Lists the group's partitions in
         which a session waits, for example for a lock. Each comes with the sessions that wait there, and the
         sessions that hold a grant."""
@@ -266,7 +271,7 @@ class Observation:
         ]
         return [partition for partition in partitions if any(claim["waits"] for claim in partition["claims"])]
 
-    def _held(self, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
+    def _held(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
         """Serves the admin request ``held`` with the arguments ``[session id]``. Lists the group's partitions
         in which the session holds or awaits a grant, such as a lock."""
         _check(arguments, [bytes])
@@ -285,7 +290,7 @@ class Observation:
             "claims": self._listed(driver, target),
         }
 
-    def _claims(self, driver: GroupDriver, arguments: list[Any]) -> list[Claim]:
+    def _claims(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[Claim]:
         """Serves the admin request ``claims`` with the arguments ``[partition's slot, id slot, id revision,
         partition number]``. Lists the sessions that hold or await a grant, such as a lock, in one partition.
         The two middle arguments together are the primitive's id."""
@@ -305,14 +310,14 @@ class Observation:
             for session, claim in driver.applier.inspection.claims(target, CLAIMS_MAX)
         ]
 
-    def _name(self, driver: GroupDriver, arguments: list[Any]) -> list[str]:
+    def _name(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[str]:
         """Serves the admin request ``name`` with the arguments ``[slot, revision]``. Returns the namespace
         and name of the primitive with this id, or an empty list if this group's catalog does not have it."""
         _check(arguments, [int] * 2)
         slot, revision = arguments
         return self._name_of(driver, PrimitiveId(slot, Revision(revision))) or []
 
-    def _namespaces(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+    def _namespaces(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> Value:
         """Serves the admin request ``namespaces`` with the arguments ``[cursor]``. Counts the primitives of
         each namespace in one page of the group's catalog. Returns the counts as ``namespaces``, and the
         cursor of the next page as ``following``."""
@@ -320,6 +325,17 @@ class Observation:
         inspection = driver.applier.inspection
         counted, following = inspection.count_namespaces(arguments[0], NAMES_COUNTED_MAX, NAMESPACES_MAX)
         return {"namespaces": counted, "following": following}
+
+    def _list_queues(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> QueuePage:
+        """Serves the admin request ``queues`` with the arguments ``[cursor]``."""
+        _check(arguments, [bytes])
+        return list_queues(driver, now_ms, arguments[0])
+
+    def _list_running(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> RunningPage:
+        """Serves the admin request ``running`` with the arguments ``[id slot, id revision, cursor]``."""
+        _check(arguments, [int, int, bytes])
+        slot, revision, start = arguments
+        return list_running(driver, now_ms, (slot, PrimitiveId(slot, Revision(revision)), 0), start)
 
     def _name_of(self, driver: GroupDriver, primitive: PrimitiveId) -> list[str] | None:
         shard_map = self._cluster.shard_map

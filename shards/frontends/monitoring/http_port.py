@@ -41,6 +41,7 @@ from quorate.shards.frontends.monitoring.dashboard.permission import VISIT
 from quorate.shards.frontends.monitoring.health import describe, node_checks, standby_checks, standby_text
 from quorate.shards.frontends.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
 from quorate.shards.frontends.monitoring.metrics import exposition, standby_exposition
+from quorate.shards.frontends.monitoring.queue_survey import NodeSurveys
 from quorate.shards.runtime.process.faults import Contained, keep_running
 
 CONNECTIONS_MAX: Final = 64
@@ -104,7 +105,7 @@ class HttpPort:
         self._config.include_server_header = False
         routes = [Route("/livez", self._live), Route("/readyz", self._ready)]
         if not only_health and node is not None:
-            routes.append(Route("/metrics", self._metrics))
+            routes.append(Route("/metrics", partial(self._metrics, NodeSurveys(node.engine))))
         elif not only_health and standby is not None:
             routes += [Route("/metrics", self._standby_metrics), Route("/", self._standby_page)]
         self._console: Final = console
@@ -204,13 +205,13 @@ class HttpPort:
 
     # --- Pages ----------------------------------------------------------------------------------------------
 
-    async def _metrics(self, request: Request) -> Response:
+    async def _metrics(self, surveys: NodeSurveys, request: Request) -> Response:
         assert self._node is not None
         # One node speaks for the cluster, since it has to ask all others.
         console = self._console if self._node.cluster.leads_cluster else None
         health = () if console is None else await console.health()
         parts = []
-        for part in exposition(self._node, health):
+        for part in exposition(self._node, health, await surveys.take()):
             parts.append(part)
             await trio.lowlevel.checkpoint()  # The node's own work goes on in between.
         return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)

@@ -11,26 +11,32 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 from types import SimpleNamespace
-from typing import Final, Generic, NamedTuple, TypeVar, cast
+from typing import Any, Final, Generic, NamedTuple, TypeVar, cast
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.metrics_core import Metric
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES
+from quorate.primitives.types.work_queue.handle import STATES
+from quorate.primitives.types.work_queue.machine_tasks import AGES_SAMPLED
 from quorate.primitives.version import VERSION
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.together import split_name
 from quorate.raftgroup.types import Role
 from quorate.router.wire.status import Backup, Database
+from quorate.shards.engine.admin.queues import CONSUMERS_MAX
 from quorate.shards.engine.admin.status import ROLES
 from quorate.shards.engine.health.readiness import is_ready
 from quorate.shards.engine.health.reservations import STUCK_MS, stuck_reservations
 from quorate.shards.engine.health.wording import Reason, mask_numbers
 from quorate.shards.frontends.monitoring.health import node_checks
 from quorate.shards.frontends.monitoring.measured import ApiCounts, CertificateNews, MeasuredNode, OnDatabase
+from quorate.shards.frontends.monitoring.queue_survey import MEASURED_MAX, Survey
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.system.quotas import quotas, reached
+from quorate.shards.replica.system.quotas import count_stale, quotas, reached
 from quorate.shards.replica.system.state import Setting
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, CODES, CallCounts, Durations
 from quorate.shards.runtime.process.certificate_expiry import first_ends
@@ -47,6 +53,12 @@ OUTCOMES: Final[Mapping[int, str]] = {
     code: name.lower() for name, code in vars(Code).items() if type(code) is int
 }
 """Names of answer codes."""
+SAMPLES_A_PART: Final = 200
+"""So many samples are encoded without a pause."""
+_QUEUE: Final = ("namespace", "queue", "prefix", "together")
+_OPTIONAL: Final = ("prefix", "together")
+"""Labels that a sample has only if they are not empty."""
+_OF_CELERY: Final = "celery/queue/"
 _DATABASE_ROLES: Final = ("active", "standby", "loading")
 
 
@@ -89,8 +101,9 @@ class Groups:
 class Measurement:
     """One reading of the metrics."""
 
-    def __init__(self, node: MeasuredNode, health: Sequence[Reason]) -> None:
+    def __init__(self, node: MeasuredNode, health: Sequence[Reason], survey: Survey) -> None:
         self.health: Final = health
+        self.survey: Final = survey
         self.node: Final = node
         self.engine: Final = node.engine
         self.groups: Final = Groups(node.engine.node, node.engine.groups)
@@ -213,13 +226,44 @@ def _slots(now: Measurement) -> int:
 
 
 def _quota_used(now: Measurement) -> list[Sample]:
-    """The highest part for each kind. No label names a namespace: the admin endpoint's metrics have none."""
+    """The highest share for each kind."""
     cluster, highest = now.engine.cluster, dict[str, float]()
     for namespace, limits in quotas({} if cluster is None else cluster.settings).items():
         for kind, used in now.engine.quota_use.get(namespace, {}).items():
             if kind in limits:
                 highest[kind] = max(highest.get(kind, 0.0), used / limits[kind])
     return [((kind,), part) for kind, part in highest.items()]
+
+
+def _label_queue(queue: Mapping[str, Any]) -> tuple[str, ...]:
+    """Returns the values of ``_QUEUE``. The prefix tells Celery's queue from a work queue of its name."""
+    together, name = split_name(queue["name"])
+    head, prefix, rest = name.partition(_OF_CELERY)
+    return queue["namespace"], rest or name, head + prefix if rest else "", together or ""
+
+
+def _list_figures(now: Measurement) -> Sequence[Mapping[str, Any]]:
+    return now.survey.work_queues
+
+
+def _list_tasks(now: Measurement) -> Iterator[Sample]:
+    for queue in _list_figures(now):
+        labels = _label_queue(queue)
+        for state in STATES:
+            yield (*labels, state), queue[state]
+
+
+def _of_work_queues(figure: str) -> Callable[[Measurement], Reading]:
+    """Reads one figure of each work queue that has it."""
+    return lambda now: [
+        (_label_queue(one), one[figure]) for one in _list_figures(now) if one[figure] is not None
+    ]
+
+
+def _list_consumer_lags(now: Measurement) -> Iterator[Sample]:
+    for one in now.survey.consumers:
+        together, name = split_name(one["name"])
+        yield (one["namespace"], name, together or "", one["consumer"]), one["lag"]
 
 
 def _of_grpc(read: Callable[[ApiCounts], int]) -> Callable[[Measurement], Reading]:
@@ -324,6 +368,70 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         notes="Clients retry by themselves after `not_leader`, `wrong_slot`, `unavailable` and `lost`. "
         "`overloaded` means that the cluster needs more capacity, and `bad_request` points to a "
         "faulty client.",
+    ),
+    Family(
+        "work_queue_tasks",
+        "Tasks of a work queue, by their state.",
+        _list_tasks,
+        (*_QUEUE, "state"),
+        notes="The states are `ready`, `delayed`, `assigned` to a worker, and `dead`. Scale workers by "
+        "`ready` and `assigned`, and alert when `dead` rises.",
+    ),
+    Family(
+        "work_queue_oldest_ready_seconds",
+        "How long the oldest ready task has waited for a worker; 0 if no task is ready.",
+        _of_work_queues("oldest_s"),
+        _QUEUE,
+        notes="It counts from the end of a task's delay or last attempt, and looks at the next "
+        f"{AGES_SAMPLED} tasks of each of the {AGES_SAMPLED} highest priorities. It leaves out tasks that "
+        "became ready below feature level 16.",
+    ),
+    Family(
+        "work_queue_waiting_workers",
+        "Workers that wait for a task.",
+        _of_work_queues("waiting"),
+        _QUEUE,
+        notes="If tasks are ready too, the queue's limits hold them back.",
+    ),
+    Family(
+        "work_queue_submitted_total",
+        "Tasks that were submitted since the queue was created.",
+        _of_work_queues("submitted"),
+        _QUEUE,
+        notes="It does not start again at 0.",
+    ),
+    Family(
+        "work_queue_completed_total",
+        "Tasks that workers have completed since the queue was created.",
+        _of_work_queues("completed"),
+        _QUEUE,
+        notes="It does not start again at 0.",
+    ),
+    Family(
+        "queue_size",
+        "Elements of a plain queue.",
+        lambda now: [(_label_queue(one), one["size"]) for one in now.survey.queues],
+        _QUEUE,
+    ),
+    Family(
+        "log_consumer_lag_entries",
+        "Entries of a log behind the saved position of a named consumer.",
+        _list_consumer_lags,
+        ("namespace", "log", "together", "consumer"),
+    ),
+    Family(
+        "queues_left_out",
+        "Work queues, queues and consumers that this node's metrics leave out.",
+        lambda now: [((kind,), count) for kind, count in now.survey.left_out.items()],
+        ("kind",),
+        notes=f"A node reports {MEASURED_MAX} of each kind: those with dead letters, the longest waits and "
+        f"the largest backlogs. Of a log it reads {CONSUMERS_MAX} consumers, and counts the rest as one.",
+    ),
+    Family(
+        "queue_groups_unread",
+        "Groups whose queues this node could not read in time for this scrape.",
+        lambda now: now.survey.unread_groups,
+        notes="Above 0 only on an overloaded node, or with millions of primitives.",
     ),
     Family(
         "groups",
@@ -649,6 +757,12 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         "quota ls` names the namespace.",
     ),
     Family(
+        "quota_counts_stale",
+        "Namespaces whose usage is out of date. Only the leader of group 0 knows of any.",
+        lambda now: count_stale(now.engine.quota_use),
+        notes="Their quotas act on older figures. `quorate quota ls` names them.",
+    ),
+    Family(
         "last_backup_timestamp_seconds",
         "When the last successful scheduled backup started, in seconds since 1970; 0 if there is none.",
         _last_backup,
@@ -743,12 +857,14 @@ DATABASE_FAMILIES: Final[tuple[Family[DatabaseMeasurement], ...]] = (
 """The metrics that only processes with ``--database`` have, in every role."""
 
 
-def exposition(node: MeasuredNode, health: Sequence[Reason] = ()) -> Iterator[bytes]:
-    """Yields the metrics as text, a family at a time. Other work may be done in between. ``health``: the
-    reasons of the cluster's verdict."""
-    now = Measurement(node, health)
+def exposition(
+    node: MeasuredNode, health: Sequence[Reason] = (), survey: Survey | None = None
+) -> Iterator[bytes]:
+    """Yields the metrics as text, in small parts. Other work may be done in between. ``health``: the reasons
+    of the cluster's verdict."""
+    now = Measurement(node, health, survey or Survey())
     for family in FAMILIES:
-        yield _encode([_metric(family, family.read(now))])
+        yield from _encode_in_parts(family, family.read(now))
     if node.database is not None:
         yield _of_database(node.database)
     yield _encode(ProcessCollector(registry=None).collect())
@@ -771,6 +887,16 @@ def _of_database(process: OnDatabase) -> bytes:
     return _encode([_metric(family, family.read(now)) for family in DATABASE_FAMILIES])
 
 
+def _encode_in_parts(family: Family[T], reading: Reading) -> Iterator[bytes]:
+    if not isinstance(reading, Iterable):
+        yield _encode([_metric(family, reading)])
+        return
+    samples = iter(list(reading))  # The node's state changes between the parts.
+    yield _encode([_metric(family, islice(samples, SAMPLES_A_PART))])
+    while part := list(islice(samples, SAMPLES_A_PART)):
+        yield _encode([_metric(family, part)]).split(b"\n", 2)[2]  # Without its HELP and TYPE lines.
+
+
 def _encode(metrics: Iterable[Metric]) -> bytes:
     # The encoder wants a registry, but only calls its ``collect``.
     return generate_latest(cast(CollectorRegistry, SimpleNamespace(collect=lambda: metrics)))
@@ -782,7 +908,11 @@ def _metric(family: Family[T], reading: Reading) -> Metric:
     if isinstance(reading, (int, float, Durations)):
         reading = [((), reading)]
     for values, value in reading or ():
-        labels = dict(zip(family.labels, values, strict=True))
+        labels = {
+            label: text
+            for label, text in zip(family.labels, values, strict=True)
+            if text or label not in _OPTIONAL
+        }
         if isinstance(value, Durations):
             _add_histogram(metric, name, labels, value)
         else:

@@ -3,6 +3,7 @@ dashboard and the command line."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
@@ -18,6 +19,8 @@ from quorate.router.wire.answers import (
     NodeObservation,
     OfPrimitive,
     PrimitiveDescription,
+    RunningPage,
+    RunningTask,
     SessionClient,
 )
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
@@ -163,6 +166,20 @@ async def claims_to(
         for one in info["partitions"][:partitions_max]:
             nursery.start_soon(ask_partition, one["partition"], one["slot"], one["group"])
     return [claim for _, claims in sorted(found, key=lambda pair: pair[0]) for claim in claims]
+
+
+async def list_running(
+    ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: PrimitiveDescription
+) -> list[RunningTask]:
+    """The tasks that workers have taken from a work queue, the longest first. ``ask`` is as above."""
+    tasks: list[RunningTask] = []
+    start: bytes | None = b""
+    while start is not None:
+        page: RunningPage = await ask("running", info["partitions"][0]["group"], *info["id"], start)
+        tasks += page["tasks"]
+        start = page["following"]
+    ids.shorten_all(tasks)
+    return sorted(tasks, key=lambda task: -math.inf if task["running_s"] is None else -task["running_s"])
 
 
 async def clients_of(client: Client, ids: SessionIds, sessions: Iterable[str]) -> dict[str, SessionClient]:

@@ -32,6 +32,9 @@ The columns are `id`, `state`, `priority`, `attempts` and `value`. `--dead` adds
 failed, or too many workers were lost while they held the task. With `--errors`, the last column is the
 `error` of a dead letter's last attempt.
 
+The table and JSON also name the `worker` of each assigned task, with its `host` and `session`, and the
+seconds since it took the task. That needs the right `admin` for everything.
+
 ## work-queue set-limits
 
 `--per` and `--burst` apply to `--rate`.
@@ -47,20 +50,25 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import asdict
-from typing import Final
+from functools import partial
+from typing import Any, Final, cast
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.exits import Failure
-from quorate.ops.cli.output import Answer, Rows, answer_with, first
+from quorate.ops.cli.exits import Failure, UsageError, notice
+from quorate.ops.cli.output import Answer, Column, Columns, Rows, answer_with, first
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, declare_size, usage_errors
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
+from quorate.primitives.errors import PermissionDenied, ProtocolError, Unavailable
+from quorate.primitives.handles.handle import together
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
 from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, pauses
 from quorate.router.client.client import Client
+from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.frontends.monitoring.observer import clients_of, list_running
 
 _ATTEMPTS: Final = Option(
     "attempts",
@@ -70,6 +78,8 @@ _ATTEMPTS: Final = Option(
 )
 _COLUMNS: Final = ("id", "state", "priority", "attempts", "value")
 _DEAD_COLUMNS: Final = (*_COLUMNS, "reason")
+_WORKER_COLUMNS: Final = ("worker", "host", "session", Column("running_s", title="seconds"))
+_RETRIED_AT_ONCE: Final = 200
 
 commands: Final = Commands(WorkQueue, opening=(_ATTEMPTS,), helps={"id": "The task's id."})
 app: Final = commands.app
@@ -194,9 +204,15 @@ async def stats(queue: WorkQueue) -> Answer:
 
 @commands.query
 async def items(
-    queue: WorkQueue, /, *, dead: Flag = False, errors: Flag = False, limit: Positive | None = None
+    queue: WorkQueue,
+    /,
+    *,
+    dead: Flag = False,
+    errors: Flag = False,
+    limit: Positive | None = None,
+    common: Naming = NAMING,
 ) -> Rows:
-    """List the tasks by id, with their states.
+    """List the tasks by id, with their states and workers.
 
     Parameters
     ----------
@@ -207,19 +223,62 @@ async def items(
     """
     found = queue.dead_letters() if dead else queue.tasks()
     more = ("error",) if errors else ()
-    rows = (
-        {name: getattr(task, name) for name in _DEAD_COLUMNS + more} async for task in first(found, limit)
-    )
-    return Rows((_DEAD_COLUMNS if dead else _COLUMNS) + more, rows)
+
+    async def list_rows() -> AsyncIterator[dict[str, Any]]:
+        workers: dict[int, dict[str, Any]] | None = None
+        async for task in first(found, limit):
+            row = {name: getattr(task, name) for name in _DEAD_COLUMNS + more}
+            if task.state == "assigned" and common.write != "simple":
+                workers = await _find_workers(queue) if workers is None else workers
+                row |= workers.get(task.id, {})
+            yield row
+
+    columns: Columns = (*_COLUMNS, *_WORKER_COLUMNS) if common.write == "table" else _COLUMNS
+    return Rows((*(_DEAD_COLUMNS if dead else columns), *more), list_rows())
+
+
+async def _find_workers(queue: WorkQueue) -> dict[int, dict[str, Any]]:
+    """Returns the fields that describe each running task's worker, by the task's id."""
+    client, ids = cast(Client, queue._port), SessionIds()
+    try:
+        description = await client.admin("primitive-info", queue.name)
+        running = [] if description is None else await list_running(client.admin, ids, description)
+    except (PermissionDenied, ProtocolError, Unavailable) as error:
+        notice(f"the workers are not shown: {error}")
+        return {}
+    clients = await clients_of(client, ids, {task["session"] for task in running})
+    workers: dict[int, dict[str, Any]] = {}
+    for task in running:
+        own = clients.get(task["session"])
+        named = {} if own is None else {"worker": own["name"] or None, "host": own["host"] or None}
+        workers[task["id"]] = {**named, "session": task["session"], "running_s": task["running_s"]}
+    return workers
 
 
 @commands.change
-async def retry(queue: WorkQueue, id: Whole, /) -> Answer | None:
+async def retry(queue: WorkQueue, id: Whole | None = None, /, *, all: Flag = False) -> Answer | None:
     """Retry a dead letter or a delayed task at once.
 
     Exit code 3: there is no such task, or it is neither.
+
+    Parameters
+    ----------
+    all
+        Retry all dead letters instead, and print how many.
     """
-    return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
+    if all == (id is not None):
+        raise UsageError("give either a task's ID, or --all for all dead letters")
+    if id is not None:
+        return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
+    if not await queue.exists():
+        return None
+    # All ids come first, so that a task which dies again is not retried for ever.
+    ids, retried = [task.id async for task in queue.dead_letters()], 0
+    for start in range(0, len(ids), _RETRIED_AT_ONCE):
+        retried += sum(
+            await together([partial(queue.retry, id) for id in ids[start : start + _RETRIED_AT_ONCE]])
+        )
+    return answer_with(name=queue.name, retried=retried)
 
 
 @commands.change

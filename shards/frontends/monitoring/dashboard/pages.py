@@ -66,6 +66,8 @@ class Pages:
         self._reads: Final[dict[str, Ask]] = {
             "primitives": questions.primitives,
             "primitive": questions.primitive,
+            "queues": questions.queues,
+            "queue": questions.queue,
             "slots": questions.slots,
             "sessions": questions.sessions,
             "session": questions.session,

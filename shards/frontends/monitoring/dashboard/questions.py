@@ -4,22 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import aclosing
+from dataclasses import asdict
+from functools import partial
 from itertools import groupby
 from typing import Any, Final
 
 import trio
 
+from quorate.primitives.errors import Overloaded, Unavailable
+from quorate.primitives.handles.handle import together
 from quorate.primitives.registry import names
+from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.wire.ids import SLOTS
 from quorate.router.client.client import Client
-from quorate.router.wire.answers import ClaimedPartition, PrimitiveDescription, Registration, SessionClient
+from quorate.router.wire.answers import (
+    ClaimedPartition,
+    PrimitiveDescription,
+    QueuePage,
+    Registration,
+    SessionClient,
+)
 from quorate.shards.engine.access.audit import SESSION_DIGITS
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.leader_moves import move_leadership
-from quorate.shards.frontends.monitoring.observer import add_names, claims_to, clients_of
-from quorate.shards.frontends.monitoring.sessions import SessionRow, merged
+from quorate.shards.frontends.monitoring.observer import add_names, claims_to, clients_of, list_running
+from quorate.shards.frontends.monitoring.queue_survey import SURVEY_S, Survey
+from quorate.shards.frontends.monitoring.sessions import GROUPS_AT_ONCE, SessionRow, merged
 
 NAMES_MAX: Final = 200
+DEAD_LETTERS_MAX: Final = 100
 SESSIONS_MAX: Final = 500
 PARTITIONS_ASKED_MAX: Final = 64
 _DIGITS_MAX: Final = 18
@@ -58,15 +71,10 @@ class Questions:
 
     async def primitive(self, arguments: Mapping[str, object]) -> object:
         """``namespace`` and ``name``: the primitive, who holds it and who waits."""
-        client = await self._client()
-        namespace, name = _text(arguments, "namespace"), _text(arguments, "name")
-        try:
-            answer: PrimitiveDescription | None = await client.admin("primitive-info", name, namespace)
-        except ValueError as error:
-            raise WrongQuestion(str(error)) from None
+        client, answer = await self._client(), await self._describe(arguments)
         if answer is None:
             return {"found": False}
-        handle: Any = client.open(answer["type"], name, namespace=namespace)
+        handle: Any = client.open(answer["type"], answer["name"], namespace=answer["namespace"])
         size = await handle.size() if hasattr(handle, "size") else None
         claims = await claims_to(client.admin, self._ids, answer, PARTITIONS_ASKED_MAX)
         return {
@@ -81,6 +89,77 @@ class Questions:
             "size": size,
             "claims": claims,
         }
+
+    async def queues(self, arguments: Mapping[str, object]) -> object:
+        """The most urgent work queues, queues and consumers that have ``part`` in their namespace or name."""
+        client, part, survey = await self._client(), _text(arguments, "part"), Survey(NAMES_MAX)
+        groups = set((await client.shard_map()).owners)
+        survey.unread_groups, places = len(groups), trio.CapacityLimiter(GROUPS_AT_ONCE)
+
+        async def read(group: int) -> None:
+            start: bytes | None = b""
+            async with places:
+                while start is not None:
+                    try:
+                        page = await client.admin("queues", group, start)
+                    except (Unavailable, Overloaded):
+                        return  # The page says how many groups it lacks.
+                    for kind in ("work_queues", "queues", "consumers"):
+                        page[kind] = [
+                            one for one in page[kind] if part in f"{one['namespace']}/{one['name']}"
+                        ]
+                    survey.add(page)
+                    start = page["following"]
+            survey.unread_groups -= 1
+
+        with trio.move_on_after(SURVEY_S):
+            await together([partial(read, group) for group in groups])
+        survey.trim()
+        return {
+            "work_queues": survey.work_queues,
+            "queues": survey.queues,
+            "consumers": survey.consumers,
+            "left_out": dict(survey.left_out),
+            "unread_groups": survey.unread_groups,
+        }
+
+    async def queue(self, arguments: Mapping[str, object]) -> object:
+        """``namespace`` and ``name``: a work queue's counts, running tasks and dead letters. No values."""
+        client, answer = await self._client(), await self._describe(arguments)
+        if answer is None or answer["type"] != WorkQueue.NAME:
+            return {"found": False}
+        queue: Any = client.open(answer["type"], answer["name"], namespace=answer["namespace"])
+        running = (await list_running(client.admin, self._ids, answer))[:NAMES_MAX]
+        dead = []
+        async for task in queue.dead_letters():
+            dead.append(
+                {"id": task.id, "attempts": task.attempts, "reason": task.reason, "error": task.error}
+            )
+            if len(dead) == DEAD_LETTERS_MAX:
+                break
+        start = f"{answer['namespace']}\0{answer['name']}".encode()
+        page: QueuePage = await client.admin("queues", answer["partitions"][0]["group"], start)
+        figures = [one for one in page["work_queues"][:1] if one["name"] == answer["name"]]
+        return {
+            "found": bool(figures),
+            "figures": figures[0] if figures else None,
+            "limits": asdict(await queue.limits()),
+            "running": running,
+            "dead": dead,
+            "clients": await clients_of(client, self._ids, {task["session"] for task in running}),
+        }
+
+    async def _describe(self, arguments: Mapping[str, object]) -> PrimitiveDescription | None:
+        client, namespace, name = (
+            await self._client(),
+            _text(arguments, "namespace"),
+            _text(arguments, "name"),
+        )
+        try:
+            answer: PrimitiveDescription | None = await client.admin("primitive-info", name, namespace)
+        except ValueError as error:
+            raise WrongQuestion(str(error)) from None
+        return answer
 
     async def group(self, arguments: Mapping[str, object]) -> object:
         """``group``: what its leader says about it."""

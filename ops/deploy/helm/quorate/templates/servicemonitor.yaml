@@ -16,6 +16,8 @@ spec:
     {{- range until (int (include "quorate.processes" .)) }}
     - port: admin{{ if . }}-{{ add1 . }}{{ end }}
       interval: {{ $.Values.serviceMonitor.interval }}
+      # A queue's label `namespace` is that of Quorate, not of Kubernetes.
+      honorLabels: true
       {{- /* While a cluster changes to TLS, the port does not use it yet. */ -}}
       {{- with not $.Values.allowPlaintext | ternary (include "quorate.secret" $) "" }}
       scheme: https

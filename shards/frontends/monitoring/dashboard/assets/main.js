@@ -10,6 +10,7 @@ import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
 import { state } from "./parts.js";
 import { primitivePage, primitivesPage } from "./primitives.js";
+import { queuePage, queuesPage } from "./queues.js";
 import { sessionPage, sessionsPage } from "./sessions.js";
 import { slotsPage } from "./slots.js";
 import * as text from "./text.js";
@@ -22,6 +23,7 @@ const PAGES = {
   groups: ["Groups", groupsPage, groupPage],
   slots: ["Slots", slotsPage],
   waiting: ["Waiting", waitingPage],
+  queues: ["Queues", queuesPage, queuePage],
   primitives: ["Primitives", primitivesPage, primitivePage],
   sessions: ["Sessions", sessionsPage, sessionPage],
   slow: ["Slow calls", slowPage],
@@ -78,7 +80,8 @@ function draw() {
 function badge(address) {
   const sections = live.sections;
   const number = sections === null ? 0 : {
-    waiting: sections.contended.length, slow: recent(live.slow),
+    // Candidates stand by for as long as an election has a leader.
+    waiting: sections.contended.filter((one) => one.type !== "election").length, slow: recent(live.slow),
     nodes: sections.nodes.filter((node) => !node.up).length + (sections.database?.processes.filter((one) => one.state === "silent").length ?? 0),
   }[address];
   return number ? h("span", { class: "badge" }, text.count(number)) : null;

@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { live } from "./live.js";
 import { card, empty, facts, problem, state, table } from "./parts.js";
 import { Question } from "./question.js";
+import { queueAddress } from "./queues.js";
 import * as text from "./text.js";
 import { nodeLabel } from "./nodes.js";
 import { address, byKey, claimsOf } from "./waiting.js";
@@ -52,7 +53,8 @@ export function primitivePage([namespace, name = ""], redraw) {
       claims.length ? claims.map((one) => claimsOf(one)) : empty("No session holds it or waits for it.")),
     card("Facts", {}, facts([
       ["Type", text.name(details.type.replaceAll("_", " "))], ["Namespace", text.name(details.namespace || "default")],
-      details.size === null ? null : ["Size", text.count(details.size)],
+      details.type === "work_queue" ? ["Tasks", h("a", { href: queueAddress({ namespace, name }) }, "by state, with dead letters")]
+        : details.size === null ? null : ["Size", text.count(details.size)],
       details.deleting ? ["State", state("warning", "being deleted")] : null,
       ["Partitions", text.count(details.partitions.length)],
       ["Groups", groups.slice(0, 16).map((group) => h("a", { key: group, class: "place", href: `#/groups/${group}` }, String(group), " ", nodeLabel(leader(group)))), true],

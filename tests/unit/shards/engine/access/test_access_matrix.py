@@ -152,7 +152,7 @@ FRAMES: Final = {
 watches that have begun."""
 ADMINISTRATION: Final = {
     **dict.fromkeys(
-        ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces"), READ
+        ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces", "queues"), READ
     ),
     **dict.fromkeys(
         (
@@ -190,6 +190,7 @@ ADMINISTRATION: Final = {
             "contended",
             "held",
             "claims",
+            "running",
             "use",
             "quota-set",
             "limits-set",

@@ -1,0 +1,98 @@
+"""Reads the figures of a group's work queues, queues and logs, for metrics and the dashboard.
+
+Each call reads one page, which fits into a round. No figure contains a task's value.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.inspection import Inspection
+from quorate.primitives.types.log import machine as logs
+from quorate.primitives.types.queue import machine as queues
+from quorate.primitives.types.work_queue import machine_tasks as tasks
+from quorate.primitives.types.work_queue.machine import WorkQueueMachine
+from quorate.router.wire.answers import QueuePage, RunningPage, RunningTask
+from quorate.shards.replica.group.group_driver import GroupDriver
+
+NAMES_MAX: Final = 1000
+"""The names that one page passes, of any type."""
+QUEUES_MAX: Final = 20
+CONSUMERS_MAX: Final = 100
+"""Of one log. The page only says that there are more."""
+RUNNING_MAX: Final = 200
+_TYPES: Final = frozenset((WorkQueueMachine.TYPE, queues.QueueMachine.TYPE, logs.LogMachine.TYPE))
+
+
+def list_queues(driver: GroupDriver, now_ms: int, start: bytes) -> QueuePage:
+    """Returns the page that begins at the cursor ``start``. The driver must lead its group."""
+    inspection, time_ms = driver.applier.inspection, driver.get_log_time_ms(now_ms)
+    found, following = inspection.list_pinned(_TYPES, start, NAMES_MAX, QUEUES_MAX)
+    page: QueuePage = {"work_queues": [], "queues": [], "consumers": [], "following": following}
+    for namespace, name, type_, target in found:
+        view = inspection.open_view(target)
+        if view is None:
+            continue
+        if type_ == WorkQueueMachine.TYPE:
+            state = tasks.state_of(view)
+            since_ms = tasks.find_oldest_ready_ms(view, state)
+            age_s = _measure_age_s(inspection, target, time_ms, since_ms) if state.ready else 0.0
+            page["work_queues"].append(
+                {
+                    "namespace": namespace,
+                    "name": name,
+                    "ready": state.ready,
+                    "delayed": state.delayed,
+                    "assigned": state.assigned,
+                    "dead": state.dead,
+                    "waiting": state.waiting,
+                    "submitted": state.last,
+                    "completed": state.completed,
+                    "oldest_s": age_s,
+                }
+            )
+        elif type_ == queues.QueueMachine.TYPE:
+            page["queues"].append({"namespace": namespace, "name": name, "size": queues.count_elements(view)})
+        else:
+            lags = list(islice(logs.list_lags(view), CONSUMERS_MAX + 1))
+            for consumer, lag in lags[:CONSUMERS_MAX]:
+                page["consumers"].append(
+                    {
+                        "namespace": namespace,
+                        "name": name,
+                        "consumer": consumer.decode(errors="backslashreplace"),
+                        "lag": lag,
+                        "has_more": len(lags) > CONSUMERS_MAX,
+                    }
+                )
+    return page
+
+
+def list_running(driver: GroupDriver, now_ms: int, target: Target, start: bytes) -> RunningPage:
+    """Returns a page of the tasks that live workers have taken from a work queue."""
+    inspection, time_ms = driver.applier.inspection, driver.get_log_time_ms(now_ms)
+    view = inspection.open_view(target)
+    if view is None or inspection.type_of(target) != WorkQueueMachine.TYPE:
+        return {"tasks": [], "following": None}
+    held = list(islice(tasks.list_assigned(view, start), RUNNING_MAX + 1))
+    running: list[RunningTask] = [
+        {
+            "id": one.id,
+            "attempt": one.task.attempts,
+            "session": inspection.get_session_id(target[0], one.task.session).hex(),
+            "running_s": _measure_age_s(inspection, target, time_ms, one.since_ms),
+        }
+        for one in held[:RUNNING_MAX]
+    ]
+    return {"tasks": running, "following": held[-1].key if len(held) > RUNNING_MAX else None}
+
+
+def _measure_age_s(
+    inspection: Inspection, target: Target, time_ms: int, since_ms: int | None
+) -> float | None:
+    """``time_ms`` is the group's log time, and ``since_ms`` that of the slot."""
+    return (
+        None if since_ms is None else max(0, time_ms + inspection.get_offset_ms(target[0]) - since_ms) / 1000
+    )

@@ -1,0 +1,102 @@
+// Work queues with their running tasks and dead letters, plain queues, and the consumers of logs.
+
+import { h } from "./dom.js";
+import { clientOf, learn, who } from "./names.js";
+import { card, empty, facts, Order, problem, state, table } from "./parts.js";
+import { Question } from "./question.js";
+import * as text from "./text.js";
+import { address } from "./waiting.js";
+
+const AGAIN_MS = 3000;
+const listing = new Question("queues", { part: "" }, AGAIN_MS);
+const order = new Order("Oldest ready", -1);
+
+export function queueAddress({ namespace, name }) {
+  return `#/queues/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
+}
+
+const keyOf = (one) => JSON.stringify([one.namespace, one.name, one.consumer]);
+const age = (seconds) => (seconds === null ? "unknown" : seconds < 1 ? "under 1 s" : text.duration(1000 * seconds));
+const oldest = (one) => (one.ready ? age(one.oldest_s) : text.NONE);
+const deadCount = (one) => (one.dead ? state("warning", text.count(one.dead)) : "0");
+const counted = (title, field, low) => [title, (one) => text.count(one[field]), { number: true, low, sort: (one) => one[field] }];
+const NAMED = [
+  ["Name", (one) => h("bdi", {}, text.name(one.name)), { grow: true, sort: (one) => one.name }],
+  ["Namespace", (one) => h("bdi", {}, text.name(one.namespace || "default")), { low: 1, sort: (one) => one.namespace }],
+];
+const WORK_QUEUES = [
+  ...NAMED, counted("Ready", "ready"), ["Oldest ready", oldest, { number: true, sort: (one) => one.oldest_s }],
+  counted("Running", "assigned"), counted("Delayed", "delayed", 2),
+  ["Dead", deadCount, { number: true, sort: (one) => one.dead }], counted("Idle workers", "waiting", 2),
+];
+
+export function queuesPage(redraw) {
+  const { answer: found, error, parameters: search } = listing.refresh(redraw);
+  const note = (rows, kind) => (found.left_out[kind] ? `the ${rows.length} with the largest backlogs: type a part of a name for others` : null);
+  const link = (one) => address(one.namespace, one.name);
+  const head = [
+    h("h1", {}, "Queues"),
+    h("div", { class: "fields" }, h("label", { class: "field" }, "Name or namespace contains", h("input", {
+      type: "search", value: search.part, autocomplete: "off", spellcheck: "false",
+      oninput: (event) => listing.change({ part: event.target.value }, redraw),
+    }))),
+    error ? problem(error) : null,
+  ];
+  if (found === null) return [head, error ? null : empty("Asking the groups …")];
+  return [
+    head,
+    found.unread_groups ? problem(`${text.plural(found.unread_groups, "group")} did not answer, so queues may be missing here.`) : null,
+    card("Work queues", { key: "work", note: note(found.work_queues, "work_queue") },
+      found.work_queues.length === 0 ? empty(search.part ? "No work queue matches." : "There are no work queues.")
+        : table(WORK_QUEUES, order.apply(found.work_queues, WORK_QUEUES, keyOf), {
+          key: keyOf, link: queueAddress, caption: "Work queues", order: order.chosen,
+          onOrder: (title, direction) => {
+            order.by(title, direction);
+            redraw();
+          },
+        })),
+    found.queues.length ? card("Plain queues", { key: "plain", note: note(found.queues, "queue") },
+      table([...NAMED, counted("Size", "size")], found.queues, { key: keyOf, link, caption: "Plain queues" })) : null,
+    found.consumers.length ? card("Consumers of logs", { key: "logs", note: note(found.consumers, "consumer") },
+      table([...NAMED, ["Consumer", (one) => h("bdi", {}, text.name(one.consumer))], counted("Entries behind", "lag")],
+        found.consumers, { key: keyOf, link, caption: "Consumers of logs" })) : null,
+  ];
+}
+
+let open = null;
+
+export function queuePage([namespace, name = ""], redraw) {
+  if (open?.parameters.namespace !== namespace || open.parameters.name !== name) {
+    open = new Question("queue", { namespace, name }, AGAIN_MS / 2, (answer) => learn(answer.clients ?? {}));
+  }
+  const heading = h("div", { class: "heading" }, h("h1", {}, h("a", { class: "back", href: "#/queues" }, "Queues"), h("bdi", {}, text.name(name))));
+  const details = open.refresh(redraw).answer;
+  if (details === null) return [heading, open.error ? problem(open.error) : empty("Asking the group …")];
+  if (!details.found) return [heading, empty("There is no work queue of this name.", "It may have been deleted, or be in another namespace.")];
+  const { figures, limits, running, dead } = details;
+  const id = ["Task", (task) => String(task.id)];
+  return [
+    heading, open.error ? problem(open.error) : null,
+    card("Tasks", {}, facts([
+      ["Namespace", text.name(namespace || "default")], ["Ready", text.count(figures.ready)], ["Oldest ready", oldest(figures)],
+      ["Running", text.count(figures.assigned)], ["Delayed", text.count(figures.delayed)], ["Dead", deadCount(figures)],
+      ["Idle workers", text.count(figures.waiting)], ["Completed", `${text.count(figures.completed)} of ${text.count(figures.submitted)}`],
+      limits.running === null ? null : ["Limit", limits.running ? `${text.count(limits.running)} at once` : state("warning", "paused")],
+      limits.rate === null ? null : ["Rate limit", `${text.count(limits.rate)} in ${text.duration(1000 * limits.per)}`],
+    ])),
+    card("Running tasks", { note: running.length < figures.assigned ? `the ${running.length} longest` : "the longest first" },
+      running.length === 0 ? empty("No worker has a task.", figures.ready && !figures.waiting ? "No worker asks for one, either: check that the workers run." : null)
+        : table([
+          id, ["Running for", (task) => age(task.running_s), { number: true }],
+          ["Worker", (task) => who(task.session), { grow: true }],
+          ["Host", (task) => text.name(clientOf(task.session)?.host || text.NONE), { low: 1 }],
+          ["Attempt", (task) => text.count(task.attempt), { number: true, low: 2 }],
+        ], running, { key: (task) => task.id, caption: "Running tasks" })),
+    card("Dead letters", { note: dead.length < figures.dead ? `the first ${dead.length} of ${text.count(figures.dead)}` : null },
+      dead.length === 0 ? empty("There are none.")
+        : table([
+          id, ["Last error", (task) => h("bdi", { class: "error" }, text.name(task.error.replaceAll("\n", " ")) || text.NONE), { grow: true }],
+          ["Dead because", (task) => task.reason, { low: 1 }], ["Attempts", (task) => text.count(task.attempts), { number: true, low: 2 }],
+        ], dead, { key: (task) => task.id, caption: "Dead letters" })),
+  ];
+}

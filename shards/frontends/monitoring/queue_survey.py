@@ -1,0 +1,104 @@
+"""Collects the figures of many queues page by page, and keeps those that most need an operator."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+import trio
+
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.router.wire.answers import ConsumerFigures, QueueFigures, QueuePage, WorkQueueFigures
+from quorate.shards.engine.admin.queues import list_queues
+from quorate.shards.engine.engine import Engine
+
+T = TypeVar("T")
+
+MEASURED_MAX: Final = 500
+"""A node's metrics cover this many work queues, as many queues, and as many consumers."""
+SURVEY_S: Final = 4.0
+"""Prometheus gives a scrape ten seconds."""
+CPU_SHARE: Final = 0.1
+"""Scrapes share a survey if new ones would take more than this share of the node's time."""
+
+
+class Survey:
+    """The work queues, queues and consumers with the largest backlogs, at most ``most`` of each."""
+
+    def __init__(self, most: int = MEASURED_MAX) -> None:
+        self._most: Final = most
+        self.work_queues: Final[list[WorkQueueFigures]] = []
+        self.queues: Final[list[QueueFigures]] = []
+        self.consumers: Final[list[ConsumerFigures]] = []
+        self.left_out: Final = Counter(dict.fromkeys(("work_queue", "queue", "consumer"), 0))
+        self.unread_groups = 0
+
+    def add(self, page: QueuePage) -> None:
+        """Takes a page's rows. Call :meth:`trim` after the last one."""
+        self.work_queues.extend(page["work_queues"])
+        self.queues.extend(page["queues"])
+        self.consumers.extend(page["consumers"])
+        cut = {(one["namespace"], one["name"]) for one in page["consumers"] if one["has_more"]}
+        self.left_out["consumer"] += len(cut)
+        if max(len(self.work_queues), len(self.queues), len(self.consumers)) > 2 * self._most:
+            self.trim()
+
+    def trim(self) -> None:
+        """Sorts the rows, the most urgent first, and drops the surplus."""
+        self._trim("work_queue", self.work_queues, _rate_urgency)
+        self._trim("queue", self.queues, lambda one: (one["size"],))
+        self._trim("consumer", self.consumers, lambda one: (one["lag"],))
+
+    def _trim(self, kind: str, rows: list[T], urgency: Callable[[T], tuple[float, ...]]) -> None:
+        rows.sort(key=urgency, reverse=True)
+        self.left_out[kind] += len(rows[self._most :])
+        del rows[self._most :]
+
+
+def _rate_urgency(queue: WorkQueueFigures) -> tuple[float, ...]:
+    """Both alerts must see their queues, so dead letters count like a wait of an hour."""
+    waited_s = max(queue["oldest_s"] or 0, 3600 if queue["dead"] else 0)
+    return waited_s, queue["ready"], queue["dead"], queue["assigned"] + queue["delayed"], queue["submitted"]
+
+
+class NodeSurveys:
+    """Surveys the groups that a node leads, for its metrics."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine: Final = engine
+        self._turn: Final = trio.Lock()
+        self._last = Survey()
+        self._next_s = 0.0
+        self._empty_at: dict[GroupId, int] = {}
+        """The groups that had no queue, each with its applied index. They need not be opened again."""
+
+    async def take(self) -> Survey:
+        """Returns the present figures. The node's own work goes on between the pages."""
+        async with self._turn:
+            if trio.current_time() >= self._next_s:
+                began_s, cpu_s = trio.current_time(), time.thread_time()
+                self._last = await self._survey(began_s + SURVEY_S)
+                self._next_s = began_s + (time.thread_time() - cpu_s) / CPU_SHARE
+            return self._last
+
+    async def _survey(self, deadline_s: float) -> Survey:
+        engine, survey, empty_at = self._engine, Survey(), dict[GroupId, int]()
+        for group, driver in list(engine.groups.items()):
+            applied, is_empty = driver.applying.applied, True
+            start = None if group == SYSTEM_GROUP or self._empty_at.get(group) == applied else b""
+            while start is not None and engine.groups.get(group) is driver and driver.leads:
+                if trio.current_time() > deadline_s:
+                    survey.unread_groups += 1
+                    break
+                page = list_queues(driver, engine.read_clock_ms(), start)
+                is_empty = is_empty and not (page["work_queues"] or page["queues"] or page["consumers"])
+                survey.add(page)
+                start = page["following"]
+                await trio.lowlevel.checkpoint()
+            if start is None and is_empty:
+                empty_at[group] = applied
+        self._empty_at = empty_at
+        survey.trim()
+        return survey
