@@ -8,6 +8,7 @@ import * as text from "./text.js";
 import { address } from "./waiting.js";
 
 const AGAIN_MS = 3000;
+const LONG_WAIT_S = 300; // As in the alert QuorateTasksWaiting.
 const listing = new Question("queues", { part: "" }, AGAIN_MS);
 const order = new Order("Oldest ready", -1);
 
@@ -17,7 +18,7 @@ export function queueAddress({ namespace, name }) {
 
 const keyOf = (one) => JSON.stringify([one.namespace, one.name, one.consumer]);
 const age = (seconds) => (seconds === null ? "unknown" : seconds < 1 ? "under 1 s" : text.duration(1000 * seconds));
-const oldest = (one) => (one.ready ? age(one.oldest_s) : text.NONE);
+const oldest = (one) => (!one.ready ? text.NONE : one.oldest_s > LONG_WAIT_S ? state("warning", age(one.oldest_s)) : age(one.oldest_s));
 const deadCount = (one) => (one.dead ? state("warning", text.count(one.dead)) : "0");
 const counted = (title, field, low) => [title, (one) => text.count(one[field]), { number: true, low, sort: (one) => one[field] }];
 const NAMED = [

@@ -71,7 +71,7 @@ function end(id, label, session) {
     body: () => [
       h("p", {}, "The client ", h("strong", {}, h("bdi", {}, label)), " can no longer renew this session. "
         + `After at most ${text.duration(session.timeout_ms)}, its ${text.plural(session.holdings, "hold")} on locks and other things ${session.holdings === 1 ? "is" : "are"} released, and those that wait go on.`),
-      h("p", { class: "note" }, "The client learns of it first, in time to stop its work. A program that runs on gets a new session."),
+      h("p", { class: "note" }, "The client learns of it first, in time to stop its work. A program that runs on starts afresh, under the same id."),
     ],
     action: () => ["End the session", "end-session", { id }],
     done: ({ groups }) => groups.length ? "The session is ending." : "The session had ended already.",
