@@ -41,6 +41,9 @@ class QuorateError(Exception):
     """The base of all operational errors. ``retry`` says whether the call may be retried."""
 
     retry: ClassVar[Retry] = Retry.NEVER
+    _awaits_credentials = False
+    """Whether the cluster refuses a client that it has served, and whose files may get a new token or
+    certificate."""
 
 
 class Unavailable(QuorateError):

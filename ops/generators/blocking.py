@@ -78,7 +78,8 @@ def is_async(kind: object) -> bool:
         isinstance(kind, type)
         and is_ours(kind)
         and any(
-            one.is_async and (not one.name.startswith("_") or one.name == "__anext__")
+            (one.is_async or _class_name(one.returns) in ITERATORS)
+            and (not one.name.startswith("_") or one.name == "__anext__")
             for base in lineage(kind)
             for one in base.methods
         )
@@ -233,7 +234,8 @@ class Writer:
                 else:
                     rest.append(f"**{shown}")
         if waits:
-            keywords.append("timeout: float | None = None")
+            self._imports.add(("quorate.primitives.wire.durations", "Duration"))
+            keywords.append("timeout: Duration | None = None")
         if keywords or star != "*":
             positional.append(star)
         return [*positional, *keywords, *rest], arguments

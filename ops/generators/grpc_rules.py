@@ -152,6 +152,7 @@ NAMES: Final = {
     "str": "str",
     "bytes": "bytes",
     "float": "seconds",
+    "Duration": "seconds",
     "Key": "key",
     "Value": "value",
     "codec.Value": "value",

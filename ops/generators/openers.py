@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, cast
 
 from quorate.primitives.handles.handle import LINEARIZABLE, Handle, ReadLevel
 from quorate.primitives.handles.values import UNTYPED, V
+from quorate.primitives.wire.durations import Duration
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
@@ -37,7 +38,7 @@ class TypedOpeners:
     open: Callable[..., Handle]
 '''
 PACKAGE_HEAD: Final = '"""The public names, for type checkers. Do not edit: ``make generated`` writes it."""'
-IMPORTED: Final = ("LINEARIZABLE", "ReadLevel", "TypeForm", "UNTYPED")
+IMPORTED: Final = ("Duration", "LINEARIZABLE", "ReadLevel", "TypeForm", "UNTYPED")
 """The names that options may use besides built-ins, since the generated file imports them."""
 
 

@@ -21,6 +21,7 @@ import anyio.to_thread
 from quorate.ops.testing.processes import NodeProcess, launcher
 from quorate.ops.testing.requests import Delete, Flags
 from quorate.primitives.public import publish
+from quorate.primitives.wire.durations import Duration
 from quorate.shards.runtime.process.config import StartError
 
 if TYPE_CHECKING:
@@ -226,7 +227,7 @@ class Cluster:
         return f"quorate+grpc://{','.join(node.grpc_address for node in self.nodes)}"
 
     def client(
-        self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None
+        self, *, session_timeout: Duration = 10.0, namespace: str = "", name: str | None = None
     ) -> AbstractAsyncContextManager[Client]:
         """A client for programs with an event loop, as :func:`quorate.connect` returns it."""
         from quorate.router.client.client import connect
@@ -234,7 +235,7 @@ class Cluster:
         return connect(self.url, session_timeout=session_timeout, namespace=namespace, name=name)
 
     def blocking_client(
-        self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None
+        self, *, session_timeout: Duration = 10.0, namespace: str = "", name: str | None = None
     ) -> blocking.Client:
         """A client for threads, as :func:`quorate.blocking.connect` returns it."""
         from quorate.router.blocking.client import client_of
@@ -244,7 +245,8 @@ class Cluster:
 
     def end_session(self, client: Client | blocking.Client) -> None:
         """Ends a client's session, as if the client had been cut off for too long. At once it loses its locks
-        and everything else that it holds, and other clients can get them."""
+        and everything else that it holds, and other clients can get them. The client may belong to the event
+        loop of another thread, as under FastAPI's ``TestClient``."""
         client.session.lose()
 
     def kill(self) -> None:

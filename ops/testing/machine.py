@@ -26,6 +26,7 @@ from quorate.primitives.types.machine.loading import machine_name, register
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.values import encode_arguments
 from quorate.primitives.wire.codec import Key, Value, read_key, read_value
+from quorate.primitives.wire.durations import Duration, to_seconds
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
@@ -234,11 +235,11 @@ class TestedMachine:
         """Another client, with a session of its own."""
         return Caller(self)
 
-    def advance(self, seconds: float) -> None:
+    def advance(self, seconds: Duration) -> None:
         """Moves the clocks forward in one jump, then runs the timers that are due. So a timer that sets
         itself again runs once for each jump. Raises ``QuorateError`` if a timer fails: its changes are
         undone, and :meth:`failed` lists it."""
-        self._now_ms += math.ceil(seconds * 1000)
+        self._now_ms += math.ceil(to_seconds(seconds) * 1000)
         applier = self._applier
         while True:
             if due := applier.runner.take_due():

@@ -192,6 +192,8 @@ def _work_queue(plan: Plan, fields: Fields) -> Entry:
         args += [None, 0, fields.data("error")]
     else:
         args += [fields.take("delay_ms", int, 0), fields.ttl_ms(), b""]
+    if fields.has("key"):
+        args.append(fields.key())
     return Entry([Write(work_queue.Op.LOAD, args, fields.value())])
 
 

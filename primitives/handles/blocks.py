@@ -20,6 +20,7 @@ import anyio
 from quorate.primitives.backoff import Pauses
 from quorate.primitives.handles.callers import GIVE_UP, current_callers
 from quorate.primitives.handles.handle import ClientPort, Taking
+from quorate.primitives.handles.lasting import PATIENCE
 from quorate.primitives.runtime.cancelling import AsyncioCanceller, Canceller, task_in, trio_canceller
 from quorate.primitives.runtime.checks import (
     check_anyio,
@@ -68,6 +69,7 @@ class Background(Taking):
     async def _run(self, ended: anyio.Event) -> None:
         function, self._function = self._function, None
         GIVE_UP.set(None)  # Its waits are not those of the call that started it.
+        PATIENCE.set(True)
         try:
             with anyio.CancelScope() as self._scope:
                 if function is not None and not self._is_cancelled:

@@ -29,6 +29,7 @@ from quorate.primitives.errors import Code, InvariantViolation, QuorateError, Se
 from quorate.primitives.handles.blocks import BlockScope, block_scope, shelter, statement_scope
 from quorate.primitives.handles.callers import Entry, OpenBlocks, current_callers
 from quorate.primitives.handles.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
+from quorate.primitives.handles.lasting import Patience
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.runtime.checks import UnsupportedRuntime
@@ -209,6 +210,8 @@ class Held(Taking):
             answer = await self._send_release()
         except SessionLost:
             return False
+        except TimeoutError:  # As after a cancellation, the release goes on.
+            raise
         except Exception:
             self._undo_release()
             raise
@@ -285,12 +288,12 @@ class Held(Taking):
     async def _release_after_success(self) -> None:
         """Releases it after a block without an error, shielded from cancellation for ``RELEASE_SECONDS``.
         The wait ends with the lease, since the cluster then releases it anyway."""
-        with shelter(RELEASE_SECONDS) as sheltered:
+        with shelter(RELEASE_SECONDS) as sheltered, Patience(True):
             await self.release()
         if sheltered.cancelled_caught:
             # The release goes on in the background. This command is applied after it, so its answer shows
             # that it is done.
-            with anyio.CancelScope() as scope, self._lease.guard(scope):
+            with anyio.CancelScope() as scope, self._lease.guard(scope), Patience(True):
                 await self._send_release()
             if scope.cancelled_caught and not self._lease.is_deleted:
                 self._unconfirmed()
@@ -308,7 +311,7 @@ class Held(Taking):
     async def _release_after_error(self, error: BaseException) -> None:
         """Releases it while the block's ``error`` propagates. An error of the release does not replace
         that."""
-        with suppress(QuorateError), shelter(RELEASE_SECONDS):
+        with suppress(QuorateError), shelter(RELEASE_SECONDS), Patience(True):
             await self.release()
 
     @property

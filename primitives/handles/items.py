@@ -10,6 +10,7 @@ from typing import Any, Final, Generic, Self, TypeVar
 import anyio
 
 from quorate.primitives.handles.handle import Taking
+from quorate.primitives.handles.lasting import outlast
 
 T = TypeVar("T")
 
@@ -95,7 +96,7 @@ class Items(Taking, Generic[T]):
             with anyio.CancelScope() as scope:
                 self._waiting.add(scope)
                 try:
-                    return await self._next()
+                    return await outlast(self._next)
                 finally:
                     self._waiting.discard(scope)
         raise StopAsyncIteration

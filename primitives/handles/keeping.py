@@ -21,9 +21,7 @@ from quorate.primitives.errors import (
     WatchOverflow,
 )
 from quorate.primitives.handles.blocks import Background, BlockScope, block_scope
-
-PAUSE_SECONDS: Final = 1.0
-"""The pause before another attempt, after the cluster has refused one."""
+from quorate.primitives.handles.lasting import PATIENCE, PAUSE_SECONDS, is_passing
 
 _INTERRUPTIONS: Final = (Compacted, Deleted, OutcomeUnknown, SessionLost, WatchOverflow)
 
@@ -90,11 +88,13 @@ class Keeping(Generic[K]):
 
 async def _attempt(kept: Kept, ready: anyio.Event) -> None:
     """Returns when the next attempt is due. A program that is only starting gets refusals, as at a quota."""
+    PATIENCE.set(ready.is_set() or None)
     try:
         await kept._keep(ready)
     except _INTERRUPTIONS:
         await anyio.lowlevel.checkpoint()
     except QuorateError as error:
-        if error.retry != Retry.SAFE or not (ready.is_set() or isinstance(error, SessionClosing)):
+        goes_on = ready.is_set() and (error.retry == Retry.SAFE or is_passing(error))
+        if not goes_on and not isinstance(error, SessionClosing):
             raise
         await anyio.sleep(PAUSE_SECONDS)

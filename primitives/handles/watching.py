@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Final, Generic, Protocol, runtime_checkable
 from typing_extensions import TypeForm
 
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel
+from quorate.primitives.handles.lasting import PATIENCE, Patience
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import (
@@ -49,8 +50,8 @@ class Watch(Generic[V]):
     """The events of a primitive: ``async with x.watch(...) as events: async for event in events``.
 
     Each change comes exactly once, and the changes of one partition in the order in which they happened. The
-    watch resumes automatically after lost connections, leader changes and node restarts. When a call of
-    the same client returns, everything that it did or saw is already in the watch's buffer.
+    watch resumes automatically after lost connections, leader changes, node restarts and a late token. When a
+    call of the same client returns, everything that it did or saw is already in the watch's buffer.
 
     Iterating waits for the next event. After the last event it raises the reason why the watch ended:
     ``WatchOverflow`` if the buffer was full while an answer waited for an event that did not fit;
@@ -167,7 +168,8 @@ class Watch(Generic[V]):
             if self._ready:
                 return self._ready.popleft()
             if self._listing is not None:
-                await self._list(self._listing)
+                with Patience(PATIENCE.get() is not False):
+                    await self._list(self._listing)
         return self._event(await self._stream.next())
 
     @property

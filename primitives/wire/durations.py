@@ -1,13 +1,27 @@
-"""Checks durations that users give in seconds, and converts them to the milliseconds of the wire."""
+"""Checks durations that users give, and converts them to the milliseconds of the wire."""
 
 from __future__ import annotations
 
 import math
+from datetime import timedelta
+from typing import Any, TypeAlias, overload
 
 from quorate.primitives.wire.limits import TTL_MS_MAX
 
+Duration: TypeAlias = float | timedelta
+"""Seconds, or a ``timedelta``."""
 
-def to_ttl_ms(ttl: float | None, what: str = "ttl") -> int:
+
+@overload
+def to_seconds(duration: Duration) -> float: ...
+@overload
+def to_seconds(duration: Duration | None) -> float | None: ...
+def to_seconds(duration: Any) -> Any:
+    """Converts a ``timedelta``. Anything else stays as it is, for the caller's checks."""
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def to_ttl_ms(ttl: Duration | None, what: str = "ttl") -> int:
     """Converts a time to live from seconds to milliseconds, rounding up. Returns 0 for None.
 
     Raises TypeError or ValueError unless ``ttl`` is a number above 0 and the result is at most
@@ -15,6 +29,7 @@ def to_ttl_ms(ttl: float | None, what: str = "ttl") -> int:
     """
     if ttl is None:
         return 0
+    ttl = to_seconds(ttl)
     if type(ttl) is not int and type(ttl) is not float:
         raise TypeError(f"{what} is a number of seconds, not {type(ttl).__name__}")
     if not 0 < ttl <= TTL_MS_MAX // 1000:
@@ -22,12 +37,13 @@ def to_ttl_ms(ttl: float | None, what: str = "ttl") -> int:
     return math.ceil(ttl * 1000)
 
 
-def to_ms(seconds: float, what: str) -> int:
+def to_ms(seconds: Duration, what: str) -> int:
     """Converts a duration from seconds to milliseconds, rounding up.
 
     Raises TypeError or ValueError unless ``seconds`` is a number and the result is 0 to ``TTL_MS_MAX``. The
     message calls the argument ``what``.
     """
+    seconds = to_seconds(seconds)
     if type(seconds) is not int and type(seconds) is not float:
         raise TypeError(f"{what} is a number of seconds, not {type(seconds).__name__}")
     if not 0 <= seconds <= TTL_MS_MAX // 1000:

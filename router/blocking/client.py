@@ -6,20 +6,21 @@ import os
 from functools import partial
 
 from quorate.primitives.errors import ClusterMismatch
+from quorate.primitives.wire.durations import Duration
 from quorate.router.addresses import VARIABLE, parse_url
-from quorate.router.blocking.call_timeout import check_call_timeout
 from quorate.router.blocking.client_thread import Attach
 from quorate.router.blocking.guards import check_uwsgi
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.sessions import Sessions
 from quorate.router.client.client import connect as connect_async
+from quorate.router.client.overdue import check_call_timeout
 from quorate.router.tls.certificates import Tls
 
 
 def connect(
     url: str | None = None,
     *,
-    session_timeout: float = 10.0,
+    session_timeout: Duration = 10.0,
     namespace: str | None = None,
     name: str | None = None,
     tls: Tls | None = None,
@@ -27,13 +28,12 @@ def connect(
     plaintext_token: bool = False,
     tracing: float | None = None,
     quota_reserve: bool = False,
-    call_timeout: float | None = None,
+    call_timeout: Duration | None = None,
 ) -> Client:
     """Returns a client that all threads of a program can share.
 
-    The arguments are those of :func:`quorate.connect`, and ``call_timeout``. The client connects at its first
-    call, so a module can make it while it is imported. A forked process connects anew, with a session of its
-    own.
+    The arguments are those of :func:`quorate.connect`. The client connects at its first call, so a module can
+    make it while it is imported. A forked process connects anew, with a session of its own.
 
     ``with quorate.blocking.connect() as client:`` closes the client at the end of the block, and so does
     :meth:`Client.close`. Otherwise it is closed when the program exits, after its ``atexit`` handlers, or
@@ -46,8 +46,8 @@ def connect(
     ``call_timeout`` applies to each call without ``timeout=``. The call raises TimeoutError if the cluster
     leaves one of its requests unanswered for that many seconds. An ``acquire``, a ``take`` or a watch still
     waits for other clients as long as its groups answer, and notices an outage within twice that time. It
-    does not apply to a submitted ``each``, or to the end of a ``with`` block, which waits at most until its
-    lease ends. Choose a few seconds, so that calls outlast an election.
+    does not apply to ``every``, to a submitted ``each``, or to the end of a ``with`` block, which waits at
+    most until its lease ends. Choose a few seconds, so that calls outlast an election.
 
     A call that acquires something leaves nothing behind if a signal handler raises in it, as Celery's soft
     time limit does, or if another thread closes the client. A handler that raises as a ``with lock:`` block
@@ -83,7 +83,7 @@ def connect(
     return client_of(attach, space, call_timeout)
 
 
-def client_of(attach: Attach, namespace: str = "", call_timeout: float | None = None) -> Client:
+def client_of(attach: Attach, namespace: str = "", call_timeout: Duration | None = None) -> Client:
     """Returns a client whose sessions begin with ``attach``. That is called once in each process that uses
     the client. Raises RuntimeError if the client's thread would stand still."""
     check_uwsgi()

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from datetime import datetime
 from typing import Any, Generic, Never, overload
 
 from typing_extensions import TypeForm
@@ -31,6 +32,7 @@ from quorate.primitives.types.work_queue.handle import TaskInfo, WorkLimits, Wor
 from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, USUAL_PAUSE
 from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
+from quorate.primitives.wire.durations import Duration
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.remote import Acquirer, ClientBase, Entering, Held, Items, Remote, Watch
 from quorate.router.blocking.transacting import (
@@ -72,8 +74,8 @@ class TypedOpeners(Remote):
         return self._open("counter", name, namespace=namespace, read=read)
 
     def lock(
-        self, name: str, *, namespace: str | None = None, reentrant: bool = False, delay: float | None = None,
-        read: ReadLevel = LINEARIZABLE
+        self, name: str, *, namespace: str | None = None, reentrant: bool = False,
+        delay: Duration | None = None, read: ReadLevel = LINEARIZABLE
     ) -> Lock:
         """The lock ``name``; see :class:`Lock`."""
         return self._open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
@@ -265,7 +267,7 @@ class Client(Openers, ClientBase):
         """The client's :class:`Session`."""
         return self._part("session")
 
-    def reach(self, *, timeout: float | None = None) -> None:
+    def reach(self, *, timeout: Duration | None = None) -> None:
         """Waits until a node is connected.
 
         Raises ``Unavailable`` as soon as every known address has refused, with the reason for each:
@@ -289,13 +291,26 @@ class Client(Openers, ClientBase):
         """
         return self._open("together", key, namespace=namespace)
 
-    def locks(self, *names: str, namespace: str | None = None, delay: float | None = None) -> Locks:
+    def locks(self, *names: str, namespace: str | None = None, delay: Duration | None = None) -> Locks:
         """The locks ``names``, to hold all of them or none; see :class:`Locks`.
         ``delay`` is as for :meth:`lock`.
         """
         return self._open("locks", *names, namespace=namespace, delay=delay)
 
-    def exists(self, name: str, *, namespace: str | None = None, timeout: float | None = None) -> bool:
+    def every(self, name: str, period: Duration, *, timeout: Duration | None = None) -> Items[datetime]:
+        """Yields the start of each period that this program gets, in UTC. Run the loop in every program: at
+        most one of those with this ``name`` and ``period`` gets each period.
+
+        Periods are aligned to Unix time, by each host's own clock. The present one counts, if no program has
+        had it. A period in which no program asks, or the cluster is down, is skipped. A program that dies
+        takes its period with it. A slow run does not keep another program from starting the next.
+
+        The loop outlasts outages and lost sessions, whatever ``call_timeout`` is. The cluster remembers the
+        periods in a map of that name.
+        """
+        return self._iterate(timeout, "every", name, period)
+
+    def exists(self, name: str, *, namespace: str | None = None, timeout: Duration | None = None) -> bool:
         """Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
         is complete.
         """
@@ -303,7 +318,7 @@ class Client(Openers, ClientBase):
 
     def primitives(
         self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
-        together: str | None = None, timeout: float | None = None
+        together: str | None = None, timeout: Duration | None = None
     ) -> Items[Listing]:
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
         ``partitions``.
@@ -319,7 +334,7 @@ class Client(Openers, ClientBase):
         """
         return self._iterate(timeout, "primitives", prefix, type, namespace=namespace, together=together)
 
-    def namespaces(self, *, timeout: float | None = None) -> Items[Namespace]:
+    def namespaces(self, *, timeout: Duration | None = None) -> Items[Namespace]:
         """Lists the namespaces that have primitives, ordered by name. Each item has ``name``, which is empty
         for the default namespace, and ``primitives``, their number. That may be off while slots move.
 
@@ -328,7 +343,7 @@ class Client(Openers, ClientBase):
         """
         return self._iterate(timeout, "namespaces")
 
-    def delete_namespace(self, namespace: str, *, timeout: float | None = None) -> int:
+    def delete_namespace(self, namespace: str, *, timeout: Duration | None = None) -> int:
         """Deletes all primitives of a namespace, each as by its ``delete()``, and returns how many. The
         default namespace is ``""``. Quotas of the namespace, and rights for it, stay.
 
@@ -353,14 +368,14 @@ class Client(Openers, ClientBase):
         """
         return self._call(timeout, "delete_namespace", namespace)
 
-    def status(self, *, hashes: bool = False, timeout: float | None = None) -> Mapping[str, Any]:
+    def status(self, *, hashes: bool = False, timeout: Duration | None = None) -> Mapping[str, Any]:
         """Returns what a connected node reports about itself, the cluster and its groups. Waits for a node.
 
         ``hashes`` adds the state hashes of all replicas at the same point of their logs, which takes a while.
         """
         return self._call(timeout, "status", hashes=hashes)
 
-    def admin(self, operation: str, *arguments: Any, timeout: float | None = None) -> Any:
+    def admin(self, operation: str, *arguments: Any, timeout: Duration | None = None) -> Any:
         """Runs an administrator's operation and returns its result as plain values:
 
         - ``groups``: every group, as its leader sees it.
@@ -382,7 +397,7 @@ class Client(Openers, ClientBase):
         """
         return self._call(timeout, "admin", operation, *arguments)
 
-    def shard_map(self, *, timeout: float | None = None) -> ShardMap:
+    def shard_map(self, *, timeout: Duration | None = None) -> ShardMap:
         """Returns the present shard map: which group owns each slot, and where its replicas are. Waits for a
         node.
         """
@@ -411,11 +426,11 @@ class Handle(Remote):
         """The namespace of the name; the default is the empty one."""
         return self._find().namespace
 
-    def exists(self, *, timeout: float | None = None) -> bool:
+    def exists(self, *, timeout: Duration | None = None) -> bool:
         """Returns whether the primitive exists. Raises TypeMismatch if the name has another type."""
         return self._call(timeout, "exists")
 
-    def delete(self, *, timeout: float | None = None) -> bool:
+    def delete(self, *, timeout: Duration | None = None) -> bool:
         """Deletes the primitive and its contents. Returns whether this call did it.
 
         Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
@@ -425,7 +440,7 @@ class Handle(Remote):
         """
         return self._call(timeout, "delete")
 
-    def position(self, *, timeout: float | None = None) -> Position | None:
+    def position(self, *, timeout: Duration | None = None) -> Position | None:
         """Returns a position that covers all this client has seen of the primitive, or None if it does not
         exist. Use it for ``Causal`` reads by other clients, or for ``watch(position=...)``.
         """
@@ -438,7 +453,7 @@ class KeyedHandle(Handle, Generic[V]):
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -504,18 +519,20 @@ class Map(KeyedHandle[V], MapOf[V]):
     @overload
     def get(
         self: Map[Never], key: Key, default: Any = None, *, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
-        self, key: Key, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, default: None = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> V | None: ...
     @overload
     def get(
-        self, key: Key, default: D, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, default: D, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> V | D: ...
     def get(
-        self, key: Key, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value:
         pass another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the
@@ -524,16 +541,16 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "get", key, default, read=read)
 
     def entry(
-        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Entry[V] | None:
         """Returns the entry of ``key`` with its revisions and expiry, or None."""
         return self._call(timeout, "entry", key, read=read)
 
-    def contains(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+    def contains(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> bool:
         """Returns whether ``key`` has an entry."""
         return self._call(timeout, "contains", key, read=read)
 
-    def check(self, key: Key, *, revision: int, timeout: float | None = None) -> bool:
+    def check(self, key: Key, *, revision: int, timeout: Duration | None = None) -> bool:
         """Returns whether the entry's value has ``revision``, where 0 means that there is no entry.
 
         As a step of a transaction it fails otherwise, so the other steps depend on an entry that was only
@@ -542,8 +559,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "check", key, revision=revision)
 
     def put(
-        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, value: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
         client's session; see :class:`Map`.
@@ -551,8 +568,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "put", key, value, ttl=ttl, session=session, keep_lifetime=keep_lifetime)
 
     def get_and_put(
-        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, value: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> Entry[V] | None:
         """Sets the entry and returns the one it replaced, or None."""
         return self._call(
@@ -560,8 +577,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def put_if_absent(
-        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, value: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did. ``keep_lifetime`` makes no difference."""
         return self._call(
@@ -569,8 +586,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def replace(
-        self, key: Key, value: V, *, revision: int, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, value: V, *, revision: int, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did."""
         return self._call(
@@ -579,8 +596,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def compare_and_set(
-        self, key: Key, old: V, new: V, *, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, old: V, new: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
@@ -593,7 +610,7 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def remove(
-        self, key: Key, *, revision: int | None = None, value: V = _ANY, timeout: float | None = None
+        self, key: Key, *, revision: int | None = None, value: V = _ANY, timeout: Duration | None = None
     ) -> bool:
         """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
         Returns whether it did. Values are compared as by :meth:`compare_and_set`.
@@ -601,12 +618,12 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "remove", key, revision=revision, value=value)
 
     @overload
-    def pop(self: Map[Never], key: Key, default: Any = None, *, timeout: float | None = None) -> Any: ...
+    def pop(self: Map[Never], key: Key, default: Any = None, *, timeout: Duration | None = None) -> Any: ...
     @overload
-    def pop(self, key: Key, default: None = None, *, timeout: float | None = None) -> V | None: ...
+    def pop(self, key: Key, default: None = None, *, timeout: Duration | None = None) -> V | None: ...
     @overload
-    def pop(self, key: Key, default: D, *, timeout: float | None = None) -> V | D: ...
-    def pop(self, key: Key, default: Any = None, *, timeout: float | None = None) -> Any:
+    def pop(self, key: Key, default: D, *, timeout: Duration | None = None) -> V | D: ...
+    def pop(self, key: Key, default: Any = None, *, timeout: Duration | None = None) -> Any:
         """Removes the entry and returns its value, or ``default`` if there is none. It is atomic: of several
         callers, one gets the value. If the stored bytes are not a valid value, the entry is still
         removed, and Unreadable is raised. A call that is cancelled, or fails without an outcome, may have
@@ -614,13 +631,15 @@ class Map(KeyedHandle[V], MapOf[V]):
         """
         return self._call(timeout, "pop", key, default)
 
-    def ttl(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> float | None:
+    def ttl(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> float | None:
         """Returns in how many seconds the entry expires: ``math.inf`` if it stays, or ends with a session;
         None if there is no entry.
         """
         return self._call(timeout, "ttl", key, read=read)
 
-    def set_ttl(self, key: Key, ttl: float | None, *, timeout: float | None = None) -> bool:
+    def set_ttl(self, key: Key, ttl: Duration | None, *, timeout: Duration | None = None) -> bool:
         """Lets the entry expire ``ttl`` seconds from now, or never with None, and keeps its value. Returns
         False if there is no entry.
 
@@ -630,8 +649,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "set_ttl", key, ttl)
 
     def increment(
-        self, key: Key, n: int = 1, *, create: bool = True, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, n: int = 1, *, create: bool = True, ttl: Duration | None = None,
+        session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
         as 0; without ``create`` it raises KeyError. Raises TypeError if the value is not an int, and
@@ -646,8 +665,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def add_once(
-        self, key: Key, member: Key, *, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, member: Key, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> Added:
         """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
         of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
@@ -660,7 +679,7 @@ class Map(KeyedHandle[V], MapOf[V]):
             timeout, "add_once", key, member, ttl=ttl, session=session, keep_lifetime=keep_lifetime
         )
 
-    def wait_for(self, keys: Collection[Key], *, timeout: float | None = None) -> dict[Key, V]:
+    def wait_for(self, keys: Collection[Key], *, timeout: Duration | None = None) -> dict[Key, V]:
         """Waits until each of these keys has had an entry, and returns the values that it found.
 
         It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
@@ -669,7 +688,7 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "wait_for", keys)
 
     def wait_for_change(
-        self, revisions: Mapping[Any, int], *, timeout: float | None = None
+        self, revisions: Mapping[Any, int], *, timeout: Duration | None = None
     ) -> dict[Key, Entry[V] | None]:
         """Waits until at least one key no longer has the revision that is given for it, where 0 means no
         entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
@@ -682,22 +701,23 @@ class Map(KeyedHandle[V], MapOf[V]):
     @overload
     def compute(
         self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
-        ttl: float | None = None, session: bool = False, keep_lifetime: bool = False,
-        timeout: float | None = None
+        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool = False,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def compute(
-        self, key: Key, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None,
-        session: bool = False, keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, function: Callable[[V | None], V], default: None = None, *,
+        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool = False,
+        timeout: Duration | None = None
     ) -> V: ...
     @overload
     def compute(
-        self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: float | None = None,
-        session: bool = False, keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: Duration | None = None,
+        session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> V: ...
     def compute(
-        self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None,
-        session: bool = False, keep_lifetime: bool = False, timeout: float | None = None
+        self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None,
+        session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> Any:
         """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
         new value. If another client changes the entry meanwhile, the function is called again; the entry
@@ -708,16 +728,16 @@ class Map(KeyedHandle[V], MapOf[V]):
             timeout, "compute", key, function, default, ttl=ttl, session=session, keep_lifetime=keep_lifetime
         )
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of entries. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all entries. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
     def get_many(
-        self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
+        self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
         of one partition is read atomically. In Python, a text means its characters.
@@ -725,8 +745,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
     def put_many(
-        self, items: Mapping[Any, V], *, ttl: float | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: float | None = None
+        self, items: Mapping[Any, V], *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
         partition, and is atomic. With ``session`` or ``keep_lifetime``, it sets up to 80. If the call
@@ -735,7 +755,7 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "put_many", items, ttl=ttl, session=session, keep_lifetime=keep_lifetime)
 
     def cached(
-        self, *, prefix: str | bytes | None = None, timeout: float | None = None
+        self, *, prefix: str | bytes | None = None, timeout: Duration | None = None
     ) -> Entering[CachedMap[V]]:
         """Keeps a copy of the entries in this process, which a watch keeps up to date:
         ``with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
@@ -748,7 +768,7 @@ class Map(KeyedHandle[V], MapOf[V]):
 
         For maps that fit into memory and are read much more often than they change, such as settings. If
         the client is closed or loses the right to read, the block and each read of ``entries`` raise that
-        error.
+        error. While the client's token is no longer valid, only the reads raise ``PermissionDenied``.
         """
         return self._enter(timeout, "cached", prefix=prefix)
 
@@ -756,7 +776,9 @@ class Map(KeyedHandle[V], MapOf[V]):
         """Returns the lock of a key; see :class:`KeyLock`. Does no I/O."""
         return self._open("lock", key)
 
-    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
+    def items(
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values with ``for``, in no particular order. Each page of up to 1,000
         entries and 256 KiB of one partition is read atomically. An entry that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
@@ -765,11 +787,11 @@ class Map(KeyedHandle[V], MapOf[V]):
         """
         return self._iterate(timeout, "items", read=read)
 
-    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+    def keys(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
         """Iterates over the keys; see :meth:`items`."""
         return self._iterate(timeout, "keys", read=read)
 
-    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
+    def values(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[V]:
         """Iterates over the values; see :meth:`items`."""
         return self._iterate(timeout, "values", read=read)
 
@@ -799,33 +821,33 @@ class Counter(Handle, CounterOf):
     ```
     """
 
-    def get(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def get(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number."""
         return self._call(timeout, "get", read=read)
 
-    def set(self, n: int, *, timeout: float | None = None) -> int:
+    def set(self, n: int, *, timeout: Duration | None = None) -> int:
         """Sets the number and returns the revision of the change."""
         return self._call(timeout, "set", n)
 
-    def add(self, n: int, *, timeout: float | None = None) -> int:
+    def add(self, n: int, *, timeout: Duration | None = None) -> int:
         """Adds ``n``, which may be negative, and returns the new number. Raises OverflowRefused if it would
         not fit into 64 bits; the number is then unchanged.
         """
         return self._call(timeout, "add", n)
 
-    def increment(self, *, timeout: float | None = None) -> int:
+    def increment(self, *, timeout: Duration | None = None) -> int:
         """Adds 1; see :meth:`add`."""
         return self._call(timeout, "increment")
 
-    def decrement(self, *, timeout: float | None = None) -> int:
+    def decrement(self, *, timeout: Duration | None = None) -> int:
         """Subtracts 1; see :meth:`add`."""
         return self._call(timeout, "decrement")
 
-    def get_and_add(self, n: int, *, timeout: float | None = None) -> int:
+    def get_and_add(self, n: int, *, timeout: Duration | None = None) -> int:
         """Adds ``n`` and returns the number before; see :meth:`add`."""
         return self._call(timeout, "get_and_add", n)
 
-    def compare_and_set(self, old: int, new: int, *, timeout: float | None = None) -> bool:
+    def compare_and_set(self, old: int, new: int, *, timeout: Duration | None = None) -> bool:
         """Sets the number to ``new`` if it is ``old``. Returns whether it did."""
         return self._call(timeout, "compare_and_set", old, new)
 
@@ -833,7 +855,7 @@ class Counter(Handle, CounterOf):
 class Fence(Held):
     """A grant that can fence the steps of a transaction."""
 
-    def check(self, *, timeout: float | None = None) -> bool:
+    def check(self, *, timeout: Duration | None = None) -> bool:
         """Asks the cluster whether it is still held. Returns False if it is lost or released.
 
         Use it as a step of a transaction: the other steps then take effect only while it is held, however
@@ -891,11 +913,11 @@ class Lock(Handle, Acquirer[Grant]):
     ```
     """
 
-    def holder(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Holder | None:
+    def holder(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Holder | None:
         """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""
         return self._call(timeout, "holder", read=read)
 
-    def waiting(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def waiting(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
         ends.
         """
@@ -944,25 +966,27 @@ class Value(Handle, Generic[V], ValueOf[V]):
     @overload
     def get(
         self: Value[Never], default: Any = None, *, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
-        self, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, default: None = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> V | None: ...
     @overload
-    def get(self, default: D, *, read: ReadLevel | None = None, timeout: float | None = None) -> V | D: ...
-    def get(self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None) -> Any:
+    def get(self, default: D, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> V | D: ...
+    def get(
+        self, default: Any = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> Any:
         """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are not a
         valid value.
         """
         return self._call(timeout, "get", default, read=read)
 
-    def entry(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Entry[V] | None:
+    def entry(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Entry[V] | None:
         """Returns the value with its revisions and expiry, or None if it is unset."""
         return self._call(timeout, "entry", read=read)
 
-    def check(self, *, revision: int, timeout: float | None = None) -> bool:
+    def check(self, *, revision: int, timeout: Duration | None = None) -> bool:
         """Returns whether the value has ``revision``, where 0 means that it is unset.
 
         As a step of a transaction it fails otherwise, so the other steps depend on a value that was only
@@ -970,25 +994,25 @@ class Value(Handle, Generic[V], ValueOf[V]):
         """
         return self._call(timeout, "check", revision=revision)
 
-    def set(self, value: V, *, ttl: float | None = None, timeout: float | None = None) -> int:
+    def set(self, value: V, *, ttl: Duration | None = None, timeout: Duration | None = None) -> int:
         """Sets the value and returns its new revision."""
         return self._call(timeout, "set", value, ttl=ttl)
 
     @overload
     def get_and_set(
-        self: Value[Never], value: Any, default: Any = None, *, ttl: float | None = None,
-        timeout: float | None = None
+        self: Value[Never], value: Any, default: Any = None, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get_and_set(
-        self, value: V, default: None = None, *, ttl: float | None = None, timeout: float | None = None
+        self, value: V, default: None = None, *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> V | None: ...
     @overload
     def get_and_set(
-        self, value: V, default: D, *, ttl: float | None = None, timeout: float | None = None
+        self, value: V, default: D, *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> V | D: ...
     def get_and_set(
-        self, value: V, default: Any = None, *, ttl: float | None = None, timeout: float | None = None
+        self, value: V, default: Any = None, *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> Any:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
         bytes were not a valid value, the new one is still set, and Unreadable is raised.
@@ -996,13 +1020,13 @@ class Value(Handle, Generic[V], ValueOf[V]):
         return self._call(timeout, "get_and_set", value, default, ttl=ttl)
 
     def replace(
-        self, value: V, *, revision: int, ttl: float | None = None, timeout: float | None = None
+        self, value: V, *, revision: int, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> bool:
         """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
         return self._call(timeout, "replace", value, revision=revision, ttl=ttl)
 
     def compare_and_set(
-        self, old: V | None, new: V, *, ttl: float | None = None, timeout: float | None = None
+        self, old: V | None, new: V, *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> bool:
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
@@ -1014,22 +1038,22 @@ class Value(Handle, Generic[V], ValueOf[V]):
 
     @overload
     def compute(
-        self: Value[Never], function: Callable[[Any], Any], default: Any = None, *, ttl: float | None = None,
-        timeout: float | None = None
+        self: Value[Never], function: Callable[[Any], Any], default: Any = None, *,
+        ttl: Duration | None = None, timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def compute(
-        self, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None,
-        timeout: float | None = None
+        self, function: Callable[[V | None], V], default: None = None, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> V: ...
     @overload
     def compute(
-        self, function: Callable[[V | D], V], default: D, *, ttl: float | None = None,
-        timeout: float | None = None
+        self, function: Callable[[V | D], V], default: D, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> V: ...
     def compute(
-        self, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None,
-        timeout: float | None = None
+        self, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Any:
         """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
         If another client changes the value meanwhile, the function is called again; the value is set
@@ -1038,13 +1062,13 @@ class Value(Handle, Generic[V], ValueOf[V]):
         """
         return self._call_here(timeout, "compute", function, default, ttl=ttl)
 
-    def unset(self, *, revision: int | None = None, timeout: float | None = None) -> bool:
+    def unset(self, *, revision: int | None = None, timeout: Duration | None = None) -> bool:
         """Unsets the value; with ``revision``, only if the value still has it. Returns whether it did."""
         return self._call(timeout, "unset", revision=revision)
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with value.watch() as events``. Their kinds are ``put``,
         ``removed`` and ``expired``. The options are
@@ -1098,22 +1122,24 @@ class Set(KeyedHandle):
     ```
     """
 
-    def add(self, element: Key, *, ttl: float | None = None, timeout: float | None = None) -> bool:
+    def add(self, element: Key, *, ttl: Duration | None = None, timeout: Duration | None = None) -> bool:
         """Adds the element. Returns False if the set already had it; then only its time to live changes: to
         ``ttl`` from now on, or forever without one.
         """
         return self._call(timeout, "add", element, ttl=ttl)
 
-    def remove(self, element: Key, *, timeout: float | None = None) -> bool:
+    def remove(self, element: Key, *, timeout: Duration | None = None) -> bool:
         """Removes the element. Returns False if the set did not have it."""
         return self._call(timeout, "remove", element)
 
-    def contains(self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+    def contains(
+        self, element: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> bool:
         """Returns whether the set has the element."""
         return self._call(timeout, "contains", element, read=read)
 
     def add_all(
-        self, elements: Iterable[Key], *, ttl: float | None = None, timeout: float | None = None
+        self, elements: Iterable[Key], *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
         elements of one partition and is atomic. If the call fails, some elements may have been added.
@@ -1121,13 +1147,13 @@ class Set(KeyedHandle):
         """
         return self._call(timeout, "add_all", self._copied(elements), ttl=ttl)
 
-    def discard_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
+    def discard_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes the elements and returns how many the set had, in commands like those of
         :meth:`add_all`.
         """
         return self._call(timeout, "discard_all", self._copied(elements))
 
-    def retain_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
+    def retain_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
         fails, some elements may have been removed. In Python, a text means its characters: to keep one
@@ -1135,15 +1161,15 @@ class Set(KeyedHandle):
         """
         return self._call(timeout, "retain_all", self._copied(elements))
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of elements. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all elements. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
-    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+    def elements(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
         """Iterates over the elements with ``for``, in no particular order. Each page of up to 1,000
         elements and 256 KiB of one partition is read atomically. An element that exists throughout comes
         exactly once; one that is added or removed meanwhile may be missing.
@@ -1194,20 +1220,20 @@ class Queue(Handle, Generic[V]):
     ```
     """
 
-    def configure(self, *, capacity: int | None, timeout: float | None = None) -> None:
+    def configure(self, *, capacity: int | None, timeout: Duration | None = None) -> None:
         """Changes the capacity for all clients; 0 or None: no limit. Elements beyond it stay.
 
         Handles that name this value or an earlier one keep working. Needs feature level 13.
         """
         return self._call(timeout, "configure", capacity=capacity)
 
-    def offer(self, value: V, *, timeout: float | None = None) -> int:
+    def offer(self, value: V, *, timeout: Duration | None = None) -> int:
         """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
         capacity.
         """
         return self._call(timeout, "offer", value)
 
-    def offer_many(self, values: Iterable[V], *, timeout: float | None = None) -> None:
+    def offer_many(self, values: Iterable[V], *, timeout: Duration | None = None) -> None:
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
         them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its
         ``offered`` says how many elements were appended before. In Python, a text means its characters,
@@ -1216,16 +1242,16 @@ class Queue(Handle, Generic[V]):
         return self._call(timeout, "offer_many", self._copied(values))
 
     @overload
-    def poll(self: Queue[Never], default: Any = None, *, timeout: float | None = None) -> Any: ...
+    def poll(self: Queue[Never], default: Any = None, *, timeout: Duration | None = None) -> Any: ...
     @overload
-    def poll(self, default: None = None, *, timeout: float | None = None) -> V | None: ...
+    def poll(self, default: None = None, *, timeout: Duration | None = None) -> V | None: ...
     @overload
-    def poll(self, default: D, *, timeout: float | None = None) -> V | D: ...
-    def poll(self, default: Any = None, *, timeout: float | None = None) -> Any:
+    def poll(self, default: D, *, timeout: Duration | None = None) -> V | D: ...
+    def poll(self, default: Any = None, *, timeout: Duration | None = None) -> Any:
         """Removes the first element and returns it, or ``default`` if there is none."""
         return self._call(timeout, "poll", default)
 
-    def take(self, *, timeout: float | None = None) -> V:
+    def take(self, *, timeout: Duration | None = None) -> V:
         """Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
         served in the order of their calls.
 
@@ -1238,31 +1264,33 @@ class Queue(Handle, Generic[V]):
     @overload
     def peek(
         self: Queue[Never], default: Any = None, *, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def peek(
-        self, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, default: None = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> V | None: ...
     @overload
-    def peek(self, default: D, *, read: ReadLevel | None = None, timeout: float | None = None) -> V | D: ...
     def peek(
-        self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, default: D, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> V | D: ...
+    def peek(
+        self, default: Any = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Any:
         """Returns the first element without removing it, or ``default`` if there is none."""
         return self._call(timeout, "peek", default, read=read)
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of elements, without those on their way to a caller."""
         return self._call(timeout, "size", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all elements at once. An element on its way to a caller does not return, even if that call
         is cancelled.
         """
         return self._call(timeout, "clear")
 
-    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
+    def elements(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[V]:
         """Iterates over the elements in their order, with ``for``, and leaves them in the queue. Each
         page of up to 1,000 elements and 256 KiB is read atomically.
         """
@@ -1274,7 +1302,7 @@ class Queue(Handle, Generic[V]):
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. An element that is offered or
         returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
@@ -1321,13 +1349,13 @@ class Election(Handle, Generic[V]):
     ```
     """
 
-    def campaign(self, data: V | None = None, *, timeout: float | None = None) -> Entering[Term]:
+    def campaign(self, data: V | None = None, *, timeout: Duration | None = None) -> Entering[Term]:
         """Campaigns and leads for a ``with`` block; see :class:`Election`. ``data`` is a value of at
         most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does.
         """
         return self._enter(timeout, "campaign", data)
 
-    def stand(self, data: V | None = None, *, timeout: float | None = None) -> Term:
+    def stand(self, data: V | None = None, *, timeout: Duration | None = None) -> Term:
         """Campaigns without a block: waits until this client leads, and returns the term, which is held until
         it is released or lost. ``campaign`` is this and a block.
 
@@ -1337,30 +1365,32 @@ class Election(Handle, Generic[V]):
         """
         return self._obtain(timeout, "stand", data)
 
-    def resign(self, *, timeout: float | None = None) -> bool:
+    def resign(self, *, timeout: Duration | None = None) -> bool:
         """Ends every term won through this handle, and returns whether there was one. Their blocks run on."""
         return self._call(timeout, "resign")
 
-    def leader(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership[V] | None:
+    def leader(
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> Leadership[V] | None:
         """Returns the leader and its term, or None if there is no leader."""
         return self._call(timeout, "leader", read=read)
 
-    def leadership(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership[V]:
+    def leadership(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Leadership[V]:
         """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
         candidates and 256 KiB, each atomically.
         """
         return self._call(timeout, "leadership", read=read)
 
-    def observe(self, *, timeout: float | None = None) -> Items[Leadership[V]]:
+    def observe(self, *, timeout: Duration | None = None) -> Items[Leadership[V]]:
         """Yields the current leadership and then every change of it, for ``for``. ``leader`` is None
-        while there is no leader. Raises what
-        watches do. Unlike a watch, it ends if a wait for its next item is cancelled.
+        while there is no leader. Raises
+        what watches do.
         """
         return self._iterate(timeout, "observe")
 
     def watch(
         self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Watch:
         """Watches the changes from now on: ``with election.watch() as events``. Their kinds are
         ``led``, whose value is a :class:`Leadership`, and ``vacant``. The options are those of
@@ -1370,21 +1400,21 @@ class Election(Handle, Generic[V]):
             timeout, "watch", position=position, progress=progress, buffer_bytes=buffer_bytes
         )
 
-    def anoint(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+    def anoint(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
         """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
         has left the election, as the methods below do.
         """
         return self._call(timeout, "anoint", candidate)
 
-    def promote(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+    def promote(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
         """Makes a candidate the next to lead."""
         return self._call(timeout, "promote", candidate)
 
-    def demote(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+    def demote(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
         """Makes a candidate the last to lead. If it leads, it is deposed."""
         return self._call(timeout, "demote", candidate)
 
-    def evict(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+    def evict(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
         """Removes a candidate, whose campaign raises Deposed. If it leads, it is deposed."""
         return self._call(timeout, "evict", candidate)
 
@@ -1421,47 +1451,47 @@ class List(Handle, Generic[V]):
     ```
     """
 
-    def append(self, value: V, *, timeout: float | None = None) -> int:
+    def append(self, value: V, *, timeout: Duration | None = None) -> int:
         """Appends ``value`` and returns the revision of the change."""
         return self._call(timeout, "append", value)
 
-    def insert(self, index: int, value: V, *, timeout: float | None = None) -> int:
+    def insert(self, index: int, value: V, *, timeout: Duration | None = None) -> int:
         """Inserts ``value`` before the element at ``index``, like a Python list, and returns the revision of
         the change.
         """
         return self._call(timeout, "insert", index, value)
 
-    def extend(self, values: Iterable[V], *, timeout: float | None = None) -> None:
+    def extend(self, values: Iterable[V], *, timeout: Duration | None = None) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
         the call fails, the first commands may have taken effect. In Python, a text means its
         characters.
         """
         return self._call(timeout, "extend", self._copied(values))
 
-    def get(self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None) -> V:
+    def get(self, index: int, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> V:
         """Returns the element at ``index``. Raises IndexError if there is none."""
         return self._call(timeout, "get", index, read=read)
 
-    def set(self, index: int, value: V, *, timeout: float | None = None) -> int:
+    def set(self, index: int, value: V, *, timeout: Duration | None = None) -> int:
         """Replaces the element at ``index`` and returns the revision of the change. Raises IndexError if
         there is none.
         """
         return self._call(timeout, "set", index, value)
 
-    def pop(self, index: int = -1, *, timeout: float | None = None) -> V:
+    def pop(self, index: int = -1, *, timeout: Duration | None = None) -> V:
         """Removes the element at ``index`` and returns it. Raises IndexError if there is none. An element
         whose bytes are not a valid value is removed, too, but Unreadable is raised.
         """
         return self._call(timeout, "pop", index)
 
-    def remove(self, value: V, *, timeout: float | None = None) -> bool:
+    def remove(self, value: V, *, timeout: Duration | None = None) -> bool:
         """Removes the first element that is ``value``. Returns False if there is none. It searches as
         :meth:`index` does, and searches again if the element moved before it was removed.
         """
         return self._call(timeout, "remove", value)
 
     def index(
-        self, value: V, start: int = 0, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, value: V, start: int = 0, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int | None:
         """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
         True differ; the order of dicts' keys does not matter.
@@ -1472,17 +1502,17 @@ class List(Handle, Generic[V]):
         """
         return self._call(timeout, "index", value, start, read=read)
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of elements."""
         return self._call(timeout, "size", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all elements, at once."""
         return self._call(timeout, "clear")
 
     def slice(
         self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Items[V]:
         """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
         the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If
@@ -1496,7 +1526,7 @@ class List(Handle, Generic[V]):
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with list.watch() as events``. Their kinds are
         ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
@@ -1561,8 +1591,8 @@ class WorkQueue(Handle, Generic[V]):
     """
 
     def submit(
-        self, value: V, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
-        timeout: float | None = None
+        self, value: V, *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
+        key: str | None = None, timeout: Duration | None = None
     ) -> int:
         """Adds a task and returns its id. Workers get it after ``delay`` seconds. The time for which the
         cluster is down does not count.
@@ -1570,12 +1600,16 @@ class WorkQueue(Handle, Generic[V]):
         With ``ttl``, the task waits for a worker until that many seconds from now, and is then removed;
         watches report ``expired``. It never ends early, but a worker may get it a little later. A worker that
         has the task keeps it, and a dead letter stays. A task that returns after that time is removed.
+
+        While a task with the same ``key`` is ready, delayed or assigned, the call changes nothing, and
+        returns that task's id. The key is free again once the task is completed, removed, expired or dead.
+        It needs feature level 16.
         """
-        return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl)
+        return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl, key=key)
 
     def submit_many(
-        self, values: Iterable[V], *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
-        timeout: float | None = None
+        self, values: Iterable[V], *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> list[int]:
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none.
@@ -1585,8 +1619,8 @@ class WorkQueue(Handle, Generic[V]):
         )
 
     def work(
-        self, n: int = 1, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
-        retry_max: float | None = None, timeout: float | None = None
+        self, n: int = 1, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
@@ -1596,13 +1630,13 @@ class WorkQueue(Handle, Generic[V]):
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.
 
-        The arguments are those of :meth:`take`. The iteration continues after the client has lost its lease.
+        The arguments are those of :meth:`take`. The loop outlasts outages, lost sessions and a late token.
         """
         return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take(
-        self, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
-        retry_max: float | None = None, timeout: float | None = None
+        self, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
@@ -1619,8 +1653,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._obtain(timeout, "take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def try_take(
-        self, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
-        retry_max: float | None = None, timeout: float | None = None
+        self, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none.
@@ -1628,21 +1662,21 @@ class WorkQueue(Handle, Generic[V]):
         return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take_many(
-        self, n: int, *, limit: float | None = None, retry_in: float | None = USUAL_BLOCK_PAUSE,
-        retry_max: float | None = None, timeout: float | None = None
+        self, n: int, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
         order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
         """
         return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
-    def complete_many(self, tasks: Iterable[Task[V]], *, timeout: float | None = None) -> list[bool]:
+    def complete_many(self, tasks: Iterable[Task[V]], *, timeout: Duration | None = None) -> list[bool]:
         """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
         whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client.
         """
         return self._call(timeout, "complete_many", self._inners(tasks))
 
-    def configure(self, *, attempts: int | None, timeout: float | None = None) -> None:
+    def configure(self, *, attempts: int | None, timeout: Duration | None = None) -> None:
         """Changes how often a task may fail, for all clients; 0 or None: no limit. It applies to each task
         from its next failure on. Dead letters stay until you :meth:`retry` them.
 
@@ -1651,8 +1685,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "configure", attempts=attempts)
 
     def set_limits(
-        self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
-        running: int | None = None, timeout: float | None = None
+        self, *, rate: int | None = None, per: Duration = 1.0, burst: int | None = None,
+        running: int | None = None, timeout: Duration | None = None
     ) -> None:
         """Limits what all workers together get from now on, and replaces the previous limits. None: no limit.
 
@@ -1664,37 +1698,37 @@ class WorkQueue(Handle, Generic[V]):
         """
         return self._call(timeout, "set_limits", rate=rate, per=per, burst=burst, running=running)
 
-    def limits(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> WorkLimits:
+    def limits(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> WorkLimits:
         """Returns what :meth:`set_limits` has set."""
         return self._call(timeout, "limits", read=read)
 
-    def retry(self, id: int, *, timeout: float | None = None) -> bool:
+    def retry(self, id: int, *, timeout: Duration | None = None) -> bool:
         """Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
         to live. Returns False if the task is neither.
         """
         return self._call(timeout, "retry", id)
 
-    def remove(self, id: int, *, timeout: float | None = None) -> bool:
+    def remove(self, id: int, *, timeout: Duration | None = None) -> bool:
         """Removes a task in any state. A worker that has it cannot complete it any more, but is not
         interrupted. Returns False if there is no such task.
         """
         return self._call(timeout, "remove", id)
 
     def get(
-        self, id: int, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, id: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> TaskInfo[V] | None:
         """Returns what is known of a task, or None if there is none, for example because it is completed."""
         return self._call(timeout, "get", id, read=read)
 
-    def stats(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> WorkStats:
+    def stats(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> WorkStats:
         """Returns the numbers of tasks by state, and of waiting workers."""
         return self._call(timeout, "stats", read=read)
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of tasks that are not completed, without the dead letters."""
         return self._call(timeout, "size", read=read)
 
-    def clear(self, *, waiting_only: bool = False, timeout: float | None = None) -> int | None:
+    def clear(self, *, waiting_only: bool = False, timeout: Duration | None = None) -> int | None:
         """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
 
         With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. It takes a
@@ -1702,21 +1736,21 @@ class WorkQueue(Handle, Generic[V]):
         """
         return self._call(timeout, "clear", waiting_only=waiting_only)
 
-    def tasks(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo[V]]:
+    def tasks(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[TaskInfo[V]]:
         """Iterates over all tasks by id, with ``for``, dead letters included. Each page of up to 1,000
         tasks and 256 KiB is read atomically.
         """
         return self._iterate(timeout, "tasks", read=read)
 
     def dead_letters(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[TaskInfo[V]]:
         """Like :meth:`tasks`, for those that are not tried any more."""
         return self._iterate(timeout, "dead_letters", read=read)
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
         ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
@@ -1777,7 +1811,7 @@ class Semaphore(Handle, Acquirer[Permit]):
     ```
     """
 
-    def acquire(self, permits: int = 1, *, timeout: float | None = None) -> Permit:
+    def acquire(self, permits: int = 1, *, timeout: Duration | None = None) -> Permit:
         """Waits until this many permits are free and no earlier call waits for some, and takes them.
 
         Raises TooFewPermits if the semaphore has fewer in all, SessionLost if the lease is lost while
@@ -1786,34 +1820,36 @@ class Semaphore(Handle, Acquirer[Permit]):
         """
         return self._obtain(timeout, "acquire", permits)
 
-    def try_acquire(self, permits: int = 1, *, timeout: float | None = None) -> Permit | None:
+    def try_acquire(self, permits: int = 1, *, timeout: Duration | None = None) -> Permit | None:
         """Takes this many permits, or returns None if fewer are free or other calls wait. A cancelled call
         leaves no grant behind.
         """
         return self._obtain(timeout, "try_acquire", permits)
 
-    def configure(self, *, permits: int, timeout: float | None = None) -> None:
+    def configure(self, *, permits: int, timeout: Duration | None = None) -> None:
         """Changes the number of all permits like :meth:`resize`, whichever number this handle names.
 
         Handles that name this value or an earlier one keep working. Needs feature level 13.
         """
         return self._call(timeout, "configure", permits=permits)
 
-    def resize(self, permits: int, *, timeout: float | None = None) -> None:
+    def resize(self, permits: int, *, timeout: Duration | None = None) -> None:
         """Sets the number of all permits. Those that are held stay held, even if they are more. A call that
         waits for more than there are now raises TooFewPermits when its turn comes.
         """
         return self._call(timeout, "resize", permits)
 
-    def available(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def available(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns how many permits are free."""
         return self._call(timeout, "available", read=read)
 
-    def counts(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> PermitCounts:
+    def counts(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> PermitCounts:
         """Returns the numbers of all permits, of free ones, and of calls that wait."""
         return self._call(timeout, "counts", read=read)
 
-    def holders(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[PermitHolder]:
+    def holders(
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> Items[PermitHolder]:
         """Iterates over the grants, with ``for``. Each page of up to 1,000 is read atomically."""
         return self._iterate(timeout, "holders", read=read)
 
@@ -1863,7 +1899,7 @@ class ReadWriteLock(Handle):
         return self._open("write")
 
     def holders(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[ReadWriteHolder]:
         """Iterates over the holders, with ``for``. Each page of up to 1,000 is read atomically."""
         return self._iterate(timeout, "holders", read=read)
@@ -1910,51 +1946,51 @@ class CounterMap(KeyedHandle):
     ```
     """
 
-    def get(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def get(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of ``key``; 0 if it has no entry."""
         return self._call(timeout, "get", key, read=read)
 
-    def contains(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+    def contains(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> bool:
         """Returns whether ``key`` has an entry, whose number may be 0."""
         return self._call(timeout, "contains", key, read=read)
 
     def get_many(
-        self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
+        self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> dict[Key, int]:
         """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
         partition is read atomically.
         """
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
-    def set(self, key: Key, n: int, *, timeout: float | None = None) -> int:
+    def set(self, key: Key, n: int, *, timeout: Duration | None = None) -> int:
         """Sets the number of ``key`` and returns the revision of the change."""
         return self._call(timeout, "set", key, n)
 
-    def add(self, key: Key, n: int, *, timeout: float | None = None) -> int:
+    def add(self, key: Key, n: int, *, timeout: Duration | None = None) -> int:
         """Adds ``n``, which may be negative, to the number of ``key`` and returns the sum. Raises
         OverflowRefused if it would not fit into 64 bits; the number is then unchanged.
         """
         return self._call(timeout, "add", key, n)
 
-    def increment(self, key: Key, *, timeout: float | None = None) -> int:
+    def increment(self, key: Key, *, timeout: Duration | None = None) -> int:
         """Adds 1; see :meth:`add`."""
         return self._call(timeout, "increment", key)
 
-    def decrement(self, key: Key, *, timeout: float | None = None) -> int:
+    def decrement(self, key: Key, *, timeout: Duration | None = None) -> int:
         """Subtracts 1; see :meth:`add`. The number may become negative, unlike with :meth:`discard`."""
         return self._call(timeout, "decrement", key)
 
-    def get_and_add(self, key: Key, n: int, *, timeout: float | None = None) -> int:
+    def get_and_add(self, key: Key, n: int, *, timeout: Duration | None = None) -> int:
         """Adds ``n`` and returns the number before; see :meth:`add`."""
         return self._call(timeout, "get_and_add", key, n)
 
-    def compare_and_set(self, key: Key, old: int, new: int, *, timeout: float | None = None) -> bool:
+    def compare_and_set(self, key: Key, old: int, new: int, *, timeout: Duration | None = None) -> bool:
         """Sets the number of ``key`` to ``new`` if it is ``old``. Returns whether it did. A missing entry
         counts as 0.
         """
         return self._call(timeout, "compare_and_set", key, old, new)
 
-    def add_many(self, counts: Mapping[Any, int] | Iterable[Key], *, timeout: float | None = None) -> None:
+    def add_many(self, counts: Mapping[Any, int] | Iterable[Key], *, timeout: Duration | None = None) -> None:
         """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
         ``collections.Counter.update``.
 
@@ -1963,37 +1999,39 @@ class CounterMap(KeyedHandle):
         """
         return self._call(timeout, "add_many", self._copied(counts))
 
-    def discard(self, key: Key, n: int = 1, *, timeout: float | None = None) -> int:
+    def discard(self, key: Key, n: int = 1, *, timeout: Duration | None = None) -> int:
         """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the
         entry when its number becomes 0. Returns how much it subtracted: 0 if the number was not above 0.
         """
         return self._call(timeout, "discard", key, n)
 
-    def remove(self, key: Key, *, timeout: float | None = None) -> int | None:
+    def remove(self, key: Key, *, timeout: Duration | None = None) -> int | None:
         """Removes the entry and returns its number, or None if there was no entry."""
         return self._call(timeout, "remove", key)
 
-    def remove_zeros(self, *, timeout: float | None = None) -> int:
+    def remove_zeros(self, *, timeout: Duration | None = None) -> int:
         """Removes all entries whose number is 0 and returns how many. The time it takes depends on their
         number only. A command removes up to 150 entries of one partition.
         """
         return self._call(timeout, "remove_zeros")
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of entries. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
-    def total(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def total(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the sum of all numbers, which may exceed 64 bits. The partitions are counted separately,
         not atomically.
         """
         return self._call(timeout, "total", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all entries. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
-    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, int]]:
+    def items(
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> Items[tuple[Key, int]]:
         """Iterates over keys and numbers with ``for``, in no particular order. Each page of up to 1,000
         entries of one partition is read atomically. An entry that exists throughout comes exactly once;
         one that is added or removed meanwhile may be missing.
@@ -2001,7 +2039,7 @@ class CounterMap(KeyedHandle):
         return self._iterate(timeout, "items", read=read)
 
     def most_common(
-        self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, int]]:
         """Iterates over keys and numbers with ``for``, the highest number first, and ends after
         ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
@@ -2012,7 +2050,7 @@ class CounterMap(KeyedHandle):
         return self._iterate(timeout, "most_common", limit, read=read)
 
     def least_common(
-        self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, int]]:
         """Like :meth:`most_common`, with the lowest number first."""
         return self._iterate(timeout, "least_common", limit, read=read)
@@ -2061,55 +2099,57 @@ class Multimap(Handle, Generic[V]):
     ```
     """
 
-    def get(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> list[V]:
+    def get(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
         values and 256 KiB are read atomically; for more, see :meth:`values`.
         """
         return self._call(timeout, "get", key, read=read)
 
-    def values(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
+    def values(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[V]:
         """Iterates with ``for`` over the values of ``key``, in the order in which they were put. Each
         page of up to 1,000 values and 256 KiB is read atomically. A value that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
         """
         return self._iterate(timeout, "values", key, read=read)
 
-    def count(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def count(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns how many values ``key`` has."""
         return self._call(timeout, "count", key, read=read)
 
     def contains(
-        self, key: Key, value: V, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, value: V, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> bool:
         """Returns whether ``key`` has ``value``."""
         return self._call(timeout, "contains", key, value, read=read)
 
-    def contains_key(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+    def contains_key(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> bool:
         """Returns whether ``key`` has any value."""
         return self._call(timeout, "contains_key", key, read=read)
 
-    def put(self, key: Key, value: V, *, timeout: float | None = None) -> bool:
+    def put(self, key: Key, value: V, *, timeout: Duration | None = None) -> bool:
         """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes.
         """
         return self._call(timeout, "put", key, value)
 
-    def put_many(self, items: Iterable[tuple[Key, V]], *, timeout: float | None = None) -> int:
+    def put_many(self, items: Iterable[tuple[Key, V]], *, timeout: Duration | None = None) -> int:
         """Puts pairs of keys and values in their order, like :meth:`put`, and returns how many were new. A
         command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
         commands may have taken effect.
         """
         return self._call(timeout, "put_many", self._copied(items))
 
-    def remove(self, key: Key, value: V, *, timeout: float | None = None) -> bool:
+    def remove(self, key: Key, value: V, *, timeout: Duration | None = None) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
         return self._call(timeout, "remove", key, value)
 
-    def remove_all(self, key: Key, *, timeout: float | None = None) -> int:
+    def remove_all(self, key: Key, *, timeout: Duration | None = None) -> int:
         """Removes all values of ``key`` at once, and returns how many it had."""
         return self._call(timeout, "remove_all", key)
 
-    def replace_values(self, key: Key, values: Iterable[V], *, timeout: float | None = None) -> int:
+    def replace_values(self, key: Key, values: Iterable[V], *, timeout: Duration | None = None) -> int:
         """Removes all values of ``key``, puts these in their place, and returns how many it had.
 
         That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
@@ -2117,35 +2157,37 @@ class Multimap(Handle, Generic[V]):
         """
         return self._call(timeout, "replace_values", key, self._copied(values))
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of all values. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
-    def key_count(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def key_count(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of keys that have values. The partitions are counted separately, not
         atomically.
         """
         return self._call(timeout, "key_count", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all values of all keys. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
-    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
+    def items(
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> Items[tuple[Key, V]]:
         """Iterates with ``for`` over pairs of a key and one of its values. The values of a key come one
         after the other, in their order; the keys in no particular order. Pages are like those of
         :meth:`values`.
         """
         return self._iterate(timeout, "items", read=read)
 
-    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+    def keys(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
         """Iterates with ``for`` over the keys that have values, each once, in no particular order."""
         return self._iterate(timeout, "keys", read=read)
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = True, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with multimap.watch() as events``. Their kinds are:
 
@@ -2199,7 +2241,8 @@ class Group(Handle, Generic[V, M, R]):
     """
 
     def join(
-        self, id: Key, metadata: V | None = None, *, grace: float | None = None, timeout: float | None = None
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Membership[V, M, R]:
         """Joins the group and returns the membership, which is held until it is released or its lease is
         lost.
@@ -2218,13 +2261,15 @@ class Group(Handle, Generic[V, M, R]):
         return self._obtain(timeout, "join", id, metadata, grace=grace)
 
     def try_join(
-        self, id: Key, metadata: V | None = None, *, grace: float | None = None, timeout: float | None = None
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Membership[V, M, R] | None:
         """Like :meth:`join`, but returns None if another client is the member ``id``."""
         return self._obtain(timeout, "try_join", id, metadata, grace=grace)
 
     def register(
-        self, id: Key, metadata: V | None = None, *, grace: float | None = None, timeout: float | None = None
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Entering[Registration[V, M, R]]:
         """Stays a member for a block: ``with group.register("web-1", address):``. The block begins once
         the member has joined, as by :meth:`join`, and the member leaves at its end.
@@ -2236,7 +2281,7 @@ class Group(Handle, Generic[V, M, R]):
         """
         return self._enter(timeout, "register", id, metadata, grace=grace)
 
-    def cached(self, *, timeout: float | None = None) -> Entering[CachedMap[Member[V]]]:
+    def cached(self, *, timeout: Duration | None = None) -> Entering[CachedMap[Member[V]]]:
         """Keeps the members in this process, by id: ``with group.cached() as members:``. Like
         :meth:`members`, it includes lost members during their grace period. The rest is as for
         :meth:`Map.cached`.
@@ -2244,12 +2289,12 @@ class Group(Handle, Generic[V, M, R]):
         return self._enter(timeout, "cached")
 
     def member(
-        self, id: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, id: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Member[V] | None:
         """Returns a member, or None if there is none with that id."""
         return self._call(timeout, "member", id, read=read)
 
-    def members(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Member[V]]:
+    def members(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Member[V]]:
         """Iterates over the members by id, with ``for``. Each page of up to 1,000 members and 256 KiB
         is read atomically.
         """
@@ -2259,13 +2304,13 @@ class Group(Handle, Generic[V, M, R]):
         """Like :meth:`members`."""
         return self._iterate(None, "__aiter__")
 
-    def forget(self, id: Key, *, timeout: float | None = None) -> bool:
+    def forget(self, id: Key, *, timeout: Duration | None = None) -> bool:
         """Removes a lost member before its grace period ends. Returns False if it is present, or no
         member.
         """
         return self._call(timeout, "forget", id)
 
-    def send(self, id: Key, value: M, *, timeout: float | None = None) -> Reply[R] | None:
+    def send(self, id: Key, value: M, *, timeout: Duration | None = None) -> Reply[R] | None:
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
         None if there is no such member, or if it leaves before.
 
@@ -2275,14 +2320,14 @@ class Group(Handle, Generic[V, M, R]):
         """
         return self._call(timeout, "send", id, value)
 
-    def send_any(self, value: M, *, timeout: float | None = None) -> Reply[R]:
+    def send_any(self, value: M, *, timeout: Duration | None = None) -> Reply[R]:
         """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
         that has waited longest, and to another one if that leaves before it acknowledges. Waits if there
         is no member.
         """
         return self._call(timeout, "send_any", value)
 
-    def send_all(self, value: M, *, timeout: float | None = None) -> list[Reply[R]]:
+    def send_all(self, value: M, *, timeout: Duration | None = None) -> list[Reply[R]]:
         """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
         the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
         may reach the members in different orders.
@@ -2291,7 +2336,7 @@ class Group(Handle, Generic[V, M, R]):
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch:
         """Watches the changes from now on: ``with group.watch() as events``. An event's key is the member's
         id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new metadata;
@@ -2333,52 +2378,54 @@ class SortedMap(Map[V], SortedMapOf[V]):
     ```
     """
 
-    def first(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> tuple[Key, V] | None:
+    def first(
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> tuple[Key, V] | None:
         """Returns the first key and its value, or None if the map is empty."""
         return self._call(timeout, "first", read=read)
 
-    def last(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> tuple[Key, V] | None:
+    def last(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> tuple[Key, V] | None:
         """Returns the last key and its value, or None if the map is empty."""
         return self._call(timeout, "last", read=read)
 
     def floor(
-        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the last one before it; None if there is none."""
         return self._call(timeout, "floor", key, read=read)
 
     def ceiling(
-        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the first one after it; None if there is none."""
         return self._call(timeout, "ceiling", key, read=read)
 
     def lower(
-        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> tuple[Key, V] | None:
         """Returns the last entry before ``key``, or None."""
         return self._call(timeout, "lower", key, read=read)
 
     def higher(
-        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> tuple[Key, V] | None:
         """Returns the first entry after ``key``, or None."""
         return self._call(timeout, "higher", key, read=read)
 
-    def pop_first(self, *, timeout: float | None = None) -> tuple[Key, V] | None:
+    def pop_first(self, *, timeout: Duration | None = None) -> tuple[Key, V] | None:
         """Removes the first entry and returns its key and value, or None if the map is empty. A call that is
         cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
         earlier entry may be added meanwhile.
         """
         return self._call(timeout, "pop_first")
 
-    def pop_last(self, *, timeout: float | None = None) -> tuple[Key, V] | None:
+    def pop_last(self, *, timeout: Duration | None = None) -> tuple[Key, V] | None:
         """Removes the last entry and returns it; see :meth:`pop_first`."""
         return self._call(timeout, "pop_last")
 
     def append(
-        self, prefix: str | bytes, value: V, *, ttl: float | None = None, session: bool = False,
-        timeout: float | None = None
+        self, prefix: str | bytes, value: V, *, ttl: Duration | None = None, session: bool = False,
+        timeout: Duration | None = None
     ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
         ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix
@@ -2392,7 +2439,7 @@ class SortedMap(Map[V], SortedMapOf[V]):
 
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
@@ -2405,7 +2452,7 @@ class SortedMap(Map[V], SortedMapOf[V]):
 
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
-        read: ReadLevel | None = None, timeout: float | None = None
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
@@ -2415,7 +2462,7 @@ class SortedMap(Map[V], SortedMapOf[V]):
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Items[Page[tuple[Key, V]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later
@@ -2425,21 +2472,23 @@ class SortedMap(Map[V], SortedMapOf[V]):
             timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
         )
 
-    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
+    def items(
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> Items[tuple[Key, V]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self._iterate(timeout, "items", read=read)
 
-    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+    def keys(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
         """Iterates over the keys in order; see :meth:`range`."""
         return self._iterate(timeout, "keys", read=read)
 
-    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
+    def values(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[V]:
         """Iterates over the values in the order of their keys; see :meth:`range`."""
         return self._iterate(timeout, "values", read=read)
 
     def count(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        read: ReadLevel | None = None, timeout: float | None = None
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
         of :meth:`range`; :meth:`size` counts all entries without that.
@@ -2448,7 +2497,7 @@ class SortedMap(Map[V], SortedMapOf[V]):
 
     def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
@@ -2486,50 +2535,52 @@ class SortedSet(Set):
     ```
     """
 
-    def first(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Key | None:
+    def first(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Key | None:
         """Returns the first element, or None if the set is empty."""
         return self._call(timeout, "first", read=read)
 
-    def last(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Key | None:
+    def last(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Key | None:
         """Returns the last element, or None if the set is empty."""
         return self._call(timeout, "last", read=read)
 
     def floor(
-        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, element: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Key | None:
         """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
         return self._call(timeout, "floor", element, read=read)
 
     def ceiling(
-        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, element: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Key | None:
         """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
         return self._call(timeout, "ceiling", element, read=read)
 
     def lower(
-        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, element: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Key | None:
         """Returns the last element before ``element``, or None."""
         return self._call(timeout, "lower", element, read=read)
 
     def higher(
-        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, element: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Key | None:
         """Returns the first element after ``element``, or None."""
         return self._call(timeout, "higher", element, read=read)
 
-    def pop_first(self, *, timeout: float | None = None) -> Key | None:
+    def pop_first(self, *, timeout: Duration | None = None) -> Key | None:
         """Removes the first element and returns it, or None if the set is empty. A call that is cancelled, or
         fails without an outcome, may have removed the element. With several partitions, an earlier element
         may be added meanwhile.
         """
         return self._call(timeout, "pop_first")
 
-    def pop_last(self, *, timeout: float | None = None) -> Key | None:
+    def pop_last(self, *, timeout: Duration | None = None) -> Key | None:
         """Removes the last element and returns it; see :meth:`pop_first`."""
         return self._call(timeout, "pop_last")
 
-    def append(self, prefix: str | bytes, *, ttl: float | None = None, timeout: float | None = None) -> Key:
+    def append(
+        self, prefix: str | bytes, *, ttl: Duration | None = None, timeout: Duration | None = None
+    ) -> Key:
         """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
         never used again; see :meth:`SortedMap.append`.
         """
@@ -2537,7 +2588,7 @@ class SortedSet(Set):
 
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. None is
         no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
@@ -2550,7 +2601,7 @@ class SortedSet(Set):
 
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
-        read: ReadLevel | None = None, timeout: float | None = None
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
         """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
@@ -2558,7 +2609,7 @@ class SortedSet(Set):
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Items[Page[Key]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the set: all changes of every partition up to there, and no later
@@ -2568,13 +2619,13 @@ class SortedSet(Set):
             timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
         )
 
-    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+    def elements(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
         """Iterates over all elements in order; see :meth:`range`."""
         return self._iterate(timeout, "elements", read=read)
 
     def count(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        read: ReadLevel | None = None, timeout: float | None = None
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
         :meth:`range`; :meth:`size` counts all elements without that.
@@ -2583,7 +2634,7 @@ class SortedSet(Set):
 
     def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> int:
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
@@ -2618,13 +2669,13 @@ class Latch(Handle):
     ```
     """
 
-    def count_down(self, n: int = 1, *, timeout: float | None = None) -> int:
+    def count_down(self, n: int = 1, *, timeout: Duration | None = None) -> int:
         """Lowers the count by ``n``, but not below 0, and returns what is left. At 0, all waiting calls
         return.
         """
         return self._call(timeout, "count_down", n)
 
-    def wait(self, *, timeout: float | None = None) -> None:
+    def wait(self, *, timeout: Duration | None = None) -> None:
         """Waits until the count is 0.
 
         Raises SessionLost if the lease is lost while waiting, and Overloaded if too many calls wait. A
@@ -2632,11 +2683,11 @@ class Latch(Handle):
         """
         return self._call(timeout, "wait")
 
-    def count(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def count(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the count."""
         return self._call(timeout, "count", read=read)
 
-    def configure(self, *, count: int, timeout: float | None = None) -> None:
+    def configure(self, *, count: int, timeout: Duration | None = None) -> None:
         """Changes the first count, which :meth:`reset` restores. A latch that was counted down or reset
         keeps its present count until then.
 
@@ -2644,7 +2695,7 @@ class Latch(Handle):
         """
         return self._call(timeout, "configure", count=count)
 
-    def reset(self, count: int | None = None, *, timeout: float | None = None) -> None:
+    def reset(self, count: int | None = None, *, timeout: Duration | None = None) -> None:
         """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
         return self._call(timeout, "reset", count)
 
@@ -2680,7 +2731,7 @@ class Barrier(Handle):
     ```
     """
 
-    def wait(self, *, timeout: float | None = None) -> int:
+    def wait(self, *, timeout: Duration | None = None) -> int:
         """Waits until all parties wait, and returns the arrival number: 0 for the first one, ``parties - 1``
         for the last. Use it to let one of them do what has to be done once.
 
@@ -2689,7 +2740,7 @@ class Barrier(Handle):
         """
         return self._call(timeout, "wait")
 
-    def enter(self, *, timeout: float | None = None) -> Round:
+    def enter(self, *, timeout: Duration | None = None) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
         While a round runs, calls wait for the next one. Raises what :meth:`wait` does, except BrokenBarrier.
@@ -2697,7 +2748,7 @@ class Barrier(Handle):
         """
         return self._obtain(timeout, "enter")
 
-    def configure(self, *, parties: int, timeout: float | None = None) -> None:
+    def configure(self, *, parties: int, timeout: Duration | None = None) -> None:
         """Changes the number of parties for all clients. If that many or more wait, they all pass. A round
         that has begun keeps its parties.
 
@@ -2705,23 +2756,23 @@ class Barrier(Handle):
         """
         return self._call(timeout, "configure", parties=parties)
 
-    def abort(self, *, timeout: float | None = None) -> None:
+    def abort(self, *, timeout: Duration | None = None) -> None:
         """Breaks the barrier: all calls of :meth:`wait` raise BrokenBarrier until :meth:`reset`."""
         return self._call(timeout, "abort")
 
-    def reset(self, *, timeout: float | None = None) -> None:
+    def reset(self, *, timeout: Duration | None = None) -> None:
         """Repairs the barrier. Calls that wait raise BrokenBarrier."""
         return self._call(timeout, "reset")
 
-    def parties(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int | None:
+    def parties(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int | None:
         """Returns how many parties the barrier needs, or None if it does not exist."""
         return self._call(timeout, "parties", read=read)
 
-    def waiting(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def waiting(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns how many calls of :meth:`wait` wait."""
         return self._call(timeout, "waiting", read=read)
 
-    def broken(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+    def broken(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> bool:
         """Returns whether the barrier is broken."""
         return self._call(timeout, "broken", read=read)
 
@@ -2750,7 +2801,7 @@ class IdGenerator(Handle):
     ```
     """
 
-    def next(self, *, timeout: float | None = None) -> int:
+    def next(self, *, timeout: Duration | None = None) -> int:
         """Returns an id that no other call gets.
 
         The call that takes the middle of a block fetches the next one, so that calls of other threads
@@ -2758,13 +2809,13 @@ class IdGenerator(Handle):
         """
         return self._call(timeout, "next")
 
-    def take(self, count: int, *, timeout: float | None = None) -> range:
+    def take(self, count: int, *, timeout: Duration | None = None) -> range:
         """Returns ``count`` consecutive ids, which are higher than those of all calls that ended
         before, apart from blocks that clients have fetched. Always waits for the cluster.
         """
         return self._call(timeout, "take", count)
 
-    def last(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def last(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the highest id that any client has taken, or 0 if there is none. Clients may not have used
         it yet.
         """
@@ -2806,24 +2857,24 @@ class Log(Handle, Generic[V]):
     ```
     """
 
-    def append(self, value: V, *, timeout: float | None = None) -> int:
+    def append(self, value: V, *, timeout: Duration | None = None) -> int:
         """Appends an entry and returns its index."""
         return self._call(timeout, "append", value)
 
-    def append_many(self, values: Iterable[V], *, timeout: float | None = None) -> list[int]:
+    def append_many(self, values: Iterable[V], *, timeout: Duration | None = None) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
         and 1 MiB, either all of them, consecutively, or none.
         """
         return self._call(timeout, "append_many", self._copied(values))
 
     def get(
-        self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, index: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> LogEntry[V] | None:
         """Returns an entry, or None if it is removed or not there yet."""
         return self._call(timeout, "get", index, read=read)
 
     def read(
-        self, from_: int = 0, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, from_: int = 0, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[LogEntry[V]]:
         """Iterates over the entries from the index ``from_`` to the end, with ``for``. Begins with the
         first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
@@ -2831,7 +2882,7 @@ class Log(Handle, Generic[V]):
         """
         return self._iterate(timeout, "read", from_, read=read)
 
-    def tail(self, from_: int | None = None, *, timeout: float | None = None) -> Items[LogEntry[V]]:
+    def tail(self, from_: int | None = None, *, timeout: Duration | None = None) -> Items[LogEntry[V]]:
         """Like :meth:`read`, and follows new entries as they are appended. Raises EntriesMissed if it reads
         too slowly, Compacted if the cluster is restored from a backup, and Deleted if the log is deleted,
         at the latest when it is written again. In Python, iterating after Deleted reads the new log from
@@ -2842,7 +2893,9 @@ class Log(Handle, Generic[V]):
         """
         return self._iterate(timeout, "tail", from_)
 
-    def consume(self, consumer: str, from_: int = 0, *, timeout: float | None = None) -> Items[LogEntry[V]]:
+    def consume(
+        self, consumer: str, from_: int = 0, *, timeout: Duration | None = None
+    ) -> Items[LogEntry[V]]:
         """Like :meth:`tail`, from the saved position of a consumer; a new one begins at ``from_``.
 
         Asking for the next entry means that the last one is done. The position is saved whenever the consumer
@@ -2858,39 +2911,39 @@ class Log(Handle, Generic[V]):
         """
         return self._iterate(timeout, "consume", consumer, from_)
 
-    def save(self, consumer: str, next: int, *, back: bool = False, timeout: float | None = None) -> None:
+    def save(self, consumer: str, next: int, *, back: bool = False, timeout: Duration | None = None) -> None:
         """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
         ``back`` is true: then the consumer gets entries again. Stop it first, or it overwrites this.
         """
         return self._call(timeout, "save", consumer, next, back=back)
 
     def saved(
-        self, consumer: str, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, consumer: str, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int | None:
         """Returns the saved position of a consumer, or None if there is no such consumer."""
         return self._call(timeout, "saved", consumer, read=read)
 
     def consumers(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[str, int]]:
         """Iterates over the names of all consumers and their saved positions, with ``for``."""
         return self._iterate(timeout, "consumers", read=read)
 
-    def forget(self, consumer: str, *, timeout: float | None = None) -> bool:
+    def forget(self, consumer: str, *, timeout: Duration | None = None) -> bool:
         """Removes a consumer. Returns False if there is none of this name."""
         return self._call(timeout, "forget", consumer)
 
-    def trim(self, before: int, *, timeout: float | None = None) -> None:
+    def trim(self, before: int, *, timeout: Duration | None = None) -> None:
         """Removes all entries before an index."""
         return self._call(timeout, "trim", before)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all entries. Indexes keep growing, and consumers keep their positions."""
         return self._call(timeout, "clear")
 
     def retain(
-        self, *, entries: int | None = None, size: int | None = None, age: float | None = None,
-        timeout: float | None = None
+        self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None,
+        timeout: Duration | None = None
     ) -> None:
         """Sets the log's retention limits: a number of entries, the size of their values in
         bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
@@ -2898,17 +2951,17 @@ class Log(Handle, Generic[V]):
         """
         return self._call(timeout, "retain", entries=entries, size=size, age=age)
 
-    def info(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> LogInfo:
+    def info(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> LogInfo:
         """Returns where the log begins and ends, its size and its limits."""
         return self._call(timeout, "info", read=read)
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of entries."""
         return self._call(timeout, "size", read=read)
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with log.watch() as events``. An entry that is appended is
         ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are
@@ -2935,7 +2988,7 @@ class Machine(Handle):
     reason that the machine gave. ``read`` sets the consistency level of a query; the default is the handle's.
     """
 
-    def call(self, command: str, *arguments: codec.Value, timeout: float | None = None) -> Any:
+    def call(self, command: str, *arguments: codec.Value, timeout: Duration | None = None) -> Any:
         """Runs the command with this name, and returns its result.
 
         In Python, an argument such as a dataclass, a pydantic model, a ``UUID`` or a ``Decimal`` arrives in
@@ -2946,7 +2999,7 @@ class Machine(Handle):
 
     def ask(
         self, query: str, *arguments: codec.Value, read: ReadLevel | None = None, auto_upgrade: bool = False,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist. Raises
         UpgradeNeeded if the machine runs an older version than ``kind``, and that class says ``version=``.
@@ -2954,35 +3007,35 @@ class Machine(Handle):
         """
         return self._call(timeout, "ask", query, *arguments, read=read, auto_upgrade=auto_upgrade)
 
-    def upgrade(self, *, timeout: float | None = None) -> int:
+    def upgrade(self, *, timeout: Duration | None = None) -> int:
         """Converts the machine to the version of ``kind``, as its next command would. Returns the version
         that it runs now, which may be a later one. Needs feature level 15.
         """
         return self._call(timeout, "upgrade")
 
-    def version(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def version(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the version that the machine runs; 0 before its first command. Needs feature level 15."""
         return self._call(timeout, "version", read=read)
 
-    def failed(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[FailedCall]:
+    def failed(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[FailedCall]:
         """Iterates over the timers and hooks that have failed, the oldest first. Like :meth:`retry` and
         :meth:`drop`, it needs feature level 15 and the right ``admin``.
         """
         return self._iterate(timeout, "failed", read=read)
 
-    def retry(self, id: int, *, timeout: float | None = None) -> bool:
+    def retry(self, id: int, *, timeout: Duration | None = None) -> bool:
         """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
         no failed call has this id. If it fails again, it is kept, and this raises its error.
         """
         return self._call(timeout, "retry", id)
 
-    def drop(self, id: int, *, timeout: float | None = None) -> bool:
+    def drop(self, id: int, *, timeout: Duration | None = None) -> bool:
         """Removes a failed timer or hook without running it. Returns False if no failed call has this id."""
         return self._call(timeout, "drop", id)
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch:
         """Watches what the machine emits from now on: ``with machine.watch() as events``. All events
         are of the kind ``put``. The options are those of :meth:`Map.watch`.
@@ -3032,7 +3085,7 @@ class Tree(Handle, Generic[V]):
 
     def create(
         self, path: str, value: V | None = None, *, recursive: bool = False, session: bool = False,
-        sequential: bool = False, timeout: float | None = None
+        sequential: bool = False, timeout: Duration | None = None
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
 
@@ -3047,7 +3100,7 @@ class Tree(Handle, Generic[V]):
             timeout, "create", path, value, recursive=recursive, session=session, sequential=sequential
         )
 
-    def put(self, path: str, value: V, *, recursive: bool = False, timeout: float | None = None) -> int:
+    def put(self, path: str, value: V, *, recursive: bool = False, timeout: Duration | None = None) -> int:
         """Sets the value of a node, or creates the node with it, and returns the value's revision.
         ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
 
@@ -3059,18 +3112,20 @@ class Tree(Handle, Generic[V]):
     @overload
     def get(
         self: Tree[Never], path: str, default: Any = None, *, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
-        self, path: str, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, path: str, default: None = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> V | None: ...
     @overload
     def get(
-        self, path: str, default: D, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, path: str, default: D, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> V | D: ...
     def get(
-        self, path: str, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, path: str, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
         are not a valid value.
@@ -3078,17 +3133,17 @@ class Tree(Handle, Generic[V]):
         return self._call(timeout, "get", path, default, read=read)
 
     def entry(
-        self, path: str, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, path: str, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Entry[V] | None:
         """Returns the value of a node with its revisions, or None if there is no such node."""
         return self._call(timeout, "entry", path, read=read)
 
-    def contains(self, path: str, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+    def contains(self, path: str, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> bool:
         """Returns whether the node exists."""
         return self._call(timeout, "contains", path, read=read)
 
     def set(
-        self, path: str, value: V, *, revision: int | None = None, timeout: float | None = None
+        self, path: str, value: V, *, revision: int | None = None, timeout: Duration | None = None
     ) -> int | None:
         """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
         value still has it. Returns None if nothing was changed. The node's session stays.
@@ -3097,7 +3152,7 @@ class Tree(Handle, Generic[V]):
 
     def remove(
         self, path: str, *, recursive: bool = False, revision: int | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> bool:
         """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
 
@@ -3108,7 +3163,7 @@ class Tree(Handle, Generic[V]):
         return self._call(timeout, "remove", path, recursive=recursive, revision=revision)
 
     def children(
-        self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
+        self, path: str = "/", *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[str]:
         """Iterates over the names of the nodes right below ``path``, in order, with ``for``. Each page
         of up to 1,000 is read atomically. There are none if the node does not exist.
@@ -3116,25 +3171,25 @@ class Tree(Handle, Generic[V]):
         return self._iterate(timeout, "children", path, read=read)
 
     def nodes(
-        self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
+        self, path: str = "/", *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[str, V]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
         and children in order. Each page of up to 1,000 nodes and 256 KiB is read atomically.
         """
         return self._iterate(timeout, "nodes", path, read=read)
 
-    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of nodes."""
         return self._call(timeout, "size", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all nodes at once."""
         return self._call(timeout, "clear")
 
     def watch(
         self, path: str = "/", *, position: Position | None = None, initial: bool = False,
         previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches a node and all nodes below it; see :class:`Watch`. The path is
         the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
@@ -3192,21 +3247,21 @@ class Kv(Handle, Generic[V]):
     @overload
     def get(
         self: Kv[Never], key: Key, default: Any = None, *, revision: int | None = None,
-        read: ReadLevel | None = None, timeout: float | None = None
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
         self, key: Key, default: None = None, *, revision: int | None = None, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> V | None: ...
     @overload
     def get(
         self, key: Key, default: D, *, revision: int | None = None, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> V | D: ...
     def get(
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision. Raises Unreadable if the stored bytes are not a valid value.
@@ -3215,7 +3270,7 @@ class Kv(Handle, Generic[V]):
 
     def entry(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> KvEntry[V] | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision.
@@ -3224,13 +3279,13 @@ class Kv(Handle, Generic[V]):
 
     def contains(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> bool:
         """Returns whether ``key`` has an entry, or had one at ``revision``."""
         return self._call(timeout, "contains", key, revision=revision, read=read)
 
     def put(
-        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: float | None = None
+        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: Duration | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
         entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
@@ -3239,19 +3294,19 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "put", key, value, lease=lease)
 
     def put_if_absent(
-        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: float | None = None
+        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
         self, key: Key, value: V, *, revision: int, lease: Numbered | int | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
-    def remove(self, key: Key, *, revision: int | None = None, timeout: float | None = None) -> bool:
+    def remove(self, key: Key, *, revision: int | None = None, timeout: Duration | None = None) -> bool:
         """Removes the entry if there is one, with ``revision`` only if it still has that. Returns whether it
         did.
         """
@@ -3259,7 +3314,7 @@ class Kv(Handle, Generic[V]):
 
     def transact(
         self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = (), *,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> TransactionResult:
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
         Without checks it runs ``then``.
@@ -3278,7 +3333,7 @@ class Kv(Handle, Generic[V]):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
@@ -3292,7 +3347,7 @@ class Kv(Handle, Generic[V]):
 
     def prefix(
         self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
@@ -3304,7 +3359,7 @@ class Kv(Handle, Generic[V]):
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, limit: int | None = None, reverse: bool = False,
-        read: ReadLevel | None = None, timeout: float | None = None
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Page[tuple[Key, KvEntry[V]]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page.
@@ -3315,20 +3370,20 @@ class Kv(Handle, Generic[V]):
         )
 
     def items(
-        self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
+        self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self._iterate(timeout, "items", revision=revision, read=read)
 
     def keys(
-        self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
+        self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
         """Iterates over the keys in order; see :meth:`range`."""
         return self._iterate(timeout, "keys", revision=revision, read=read)
 
     def size(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
+        revision: int | None = None, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``.
@@ -3337,7 +3392,7 @@ class Kv(Handle, Generic[V]):
 
     def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> bool:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically, however
         many there are. Returns whether there were any. Raises ValueError without an argument: see
@@ -3347,11 +3402,11 @@ class Kv(Handle, Generic[V]):
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
-    def clear(self, *, timeout: float | None = None) -> None:
+    def clear(self, *, timeout: Duration | None = None) -> None:
         """Removes all entries atomically. Earlier revisions can still be read."""
         return self._call(timeout, "clear")
 
-    def grant(self, ttl: float | None = None, *, timeout: float | None = None) -> KvLease:
+    def grant(self, ttl: Duration | None = None, *, timeout: Duration | None = None) -> KvLease:
         """Returns a new lease, for entries that are removed when it ends. Without ``ttl`` it lasts as long as
         this client's session; otherwise it ends ``ttl`` seconds after the last :meth:`KvLease.renew`.
 
@@ -3368,31 +3423,31 @@ class Kv(Handle, Generic[V]):
         """Returns the lease with that number, which any client may have been granted. Does no I/O."""
         return self._open("lease", number)
 
-    def leases(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[int]:
+    def leases(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[int]:
         """Iterates over the numbers of all leases, oldest first."""
         return self._iterate(timeout, "leases", read=read)
 
-    def compact(self, revision: int, *, timeout: float | None = None) -> None:
+    def compact(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
         can begin there. Does nothing if that is so already. Raises CommandRefused for a later revision
         than the current one.
         """
         return self._call(timeout, "compact", revision)
 
-    def keep_history(self, seconds: float | None, *, timeout: float | None = None) -> None:
+    def keep_history(self, seconds: Duration | None, *, timeout: Duration | None = None) -> None:
         """Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
         later. None: only :meth:`compact` removes revisions.
         """
         return self._call(timeout, "keep_history", seconds)
 
-    def history(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> KvHistory:
+    def history(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> KvHistory:
         """Returns which revisions can be read."""
         return self._call(timeout, "history", read=read)
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
         position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -3448,7 +3503,7 @@ class Etcd(Handle):
 
     def get(
         self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
-        read: ReadLevel | None = None, timeout: float | None = None
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> bytes | None:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision.
@@ -3457,7 +3512,7 @@ class Etcd(Handle):
 
     def entry(
         self, key: str | bytes, *, revision: int | None = None, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> EtcdEntry | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision.
@@ -3465,7 +3520,7 @@ class Etcd(Handle):
         return self._call(timeout, "entry", key, revision=revision, read=read)
 
     def put(
-        self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: float | None = None
+        self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: Duration | None = None
     ) -> int:
         """Sets the entry and returns its revision. With the id of a ``lease``, the entry is removed when that
         lease ends. Raises CommandRefused if it has already ended.
@@ -3473,21 +3528,23 @@ class Etcd(Handle):
         return self._call(timeout, "put", key, value, lease=lease)
 
     def put_if_absent(
-        self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: float | None = None
+        self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
         self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if it was last changed at ``revision`` or, with 0, if there is no entry. Returns
         whether it did.
         """
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
-    def remove(self, key: str | bytes, *, revision: int | None = None, timeout: float | None = None) -> bool:
+    def remove(
+        self, key: str | bytes, *, revision: int | None = None, timeout: Duration | None = None
+    ) -> bool:
         """Removes the entry, and returns whether it did. With ``revision``, it does so only if the entry was
         last changed at that revision.
         """
@@ -3495,7 +3552,7 @@ class Etcd(Handle):
 
     def transact(
         self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = (), *,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> EtcdResult:
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
 
@@ -3511,7 +3568,7 @@ class Etcd(Handle):
     def range(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[EtcdEntry]:
         """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
         ``prefix``, in order, with ``for``. None is no bound. ``limit`` is the most entries to return.
@@ -3528,7 +3585,7 @@ class Etcd(Handle):
     def size(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
-        timeout: float | None = None
+        timeout: Duration | None = None
     ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``.
@@ -3537,63 +3594,63 @@ class Etcd(Handle):
 
     def remove_range(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
-        prefix: str | bytes | None = None, timeout: float | None = None
+        prefix: str | bytes | None = None, timeout: Duration | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically.
         Returns how many there were. Without an argument it removes all entries.
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
-    def grant(self, ttl: int, *, lease: int = 0, timeout: float | None = None) -> int:
+    def grant(self, ttl: int, *, lease: int = 0, timeout: Duration | None = None) -> int:
         """Creates a lease and returns its id. The lease ends ``ttl`` seconds after the grant or the last
         :meth:`renew`, and its entries are then removed. ``lease`` chooses the id. Raises CommandRefused if
         that lease exists.
         """
         return self._call(timeout, "grant", ttl, lease=lease)
 
-    def renew(self, lease: int, *, timeout: float | None = None) -> bool:
+    def renew(self, lease: int, *, timeout: Duration | None = None) -> bool:
         """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
         such as a leader change, also starts it again, up to five minutes.
         """
         return self._call(timeout, "renew", lease)
 
-    def revoke(self, lease: int, *, timeout: float | None = None) -> bool:
+    def revoke(self, lease: int, *, timeout: Duration | None = None) -> bool:
         """Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
         several. Returns False if it had ended.
         """
         return self._call(timeout, "revoke", lease)
 
     def lease(
-        self, lease: int, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, lease: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> EtcdLease | None:
         """Returns how long the lease lasts, or None if it has ended."""
         return self._call(timeout, "lease", lease, read=read)
 
-    def leases(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> list[int]:
+    def leases(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> list[int]:
         """Returns the ids of all leases."""
         return self._call(timeout, "leases", read=read)
 
     def lease_keys(
-        self, lease: int, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, lease: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> list[bytes]:
         """Returns the keys of the entries that end with the lease, in order."""
         return self._call(timeout, "lease_keys", lease, read=read)
 
-    def compact(self, revision: int, *, timeout: float | None = None) -> None:
+    def compact(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
         can begin there. Raises CommandRefused for a later revision than the current one, and Compacted if
         an earlier call named this revision or a later one.
         """
         return self._call(timeout, "compact", revision)
 
-    def history(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> EtcdHistory:
+    def history(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> EtcdHistory:
         """Returns which revisions can be read."""
         return self._call(timeout, "history", read=read)
 
     def watch(
         self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, previous: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, position: Position | None = None, timeout: float | None = None
+        buffer_bytes: int = BUFFER_BYTES, position: Position | None = None, timeout: Duration | None = None
     ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -3639,15 +3696,13 @@ class Session(Remote):
         """
         return self._find().state
 
-    def states(self, *, timeout: float | None = None) -> Items[str]:
-        """Yields the present state, and then every change until the client is closed. Like any async
-        generator, it ends if a wait for its next item is cancelled.
-        """
+    def states(self, *, timeout: Duration | None = None) -> Items[str]:
+        """Yields the present state, and then every change until the client is closed."""
         return self._iterate(timeout, "states")
 
     def lose(self) -> None:
         """Loses the session at once, with all that it holds, as if the client had been cut off for too long.
-        For tests of programs.
+        For tests of programs. Any thread may call it.
         """
         return self._perform("lose")
 
@@ -3724,11 +3779,11 @@ class KeyLock(Acquirer[KeyGrant]):
     ``with m.lock(key) as grant:`` holds it for a block.
     """
 
-    def holder(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Holder | None:
+    def holder(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Holder | None:
         """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""
         return self._call(timeout, "holder", read=read)
 
-    def waiting(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+    def waiting(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
         ends.
         """
@@ -3755,7 +3810,7 @@ class Term(Fence):
         """
         return self._find().term
 
-    def resign(self, *, timeout: float | None = None) -> bool:
+    def resign(self, *, timeout: Duration | None = None) -> bool:
         """Ends the leadership; the same as :meth:`release`."""
         return self._call(timeout, "resign")
 
@@ -3815,12 +3870,12 @@ class Task(Held, Generic[V]):
         """
         return self._find().state
 
-    def complete(self, *, timeout: float | None = None) -> bool:
+    def complete(self, *, timeout: Duration | None = None) -> bool:
         """Removes the task from the queue. Returns False if the worker does not have it any more."""
         return self._call(timeout, "complete")
 
     def fail(
-        self, retry_in: float | None = USUAL_PAUSE, *, error: str = "", timeout: float | None = None
+        self, retry_in: Duration | None = USUAL_PAUSE, *, error: str = "", timeout: Duration | None = None
     ) -> bool:
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
         that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
@@ -3831,7 +3886,7 @@ class Task(Held, Generic[V]):
         """
         return self._call(timeout, "fail", retry_in, error=error)
 
-    def extend(self, limit: float | None, *, timeout: float | None = None) -> bool:
+    def extend(self, limit: Duration | None, *, timeout: Duration | None = None) -> bool:
         """Sets a new timeout, in seconds from now; None: no timeout. Returns False if the worker does not
         have the task any more.
         """
@@ -3865,7 +3920,7 @@ class WriteGrant(Fence):
     entered once.
     """
 
-    def downgrade(self, *, timeout: float | None = None) -> bool:
+    def downgrade(self, *, timeout: Duration | None = None) -> bool:
         """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
         Returns False if it was already lost or released.
 
@@ -3891,19 +3946,19 @@ class Membership(Held, Generic[V, M, R]):
         """The member's id."""
         return self._find().id
 
-    def leave(self, *, timeout: float | None = None) -> bool:
+    def leave(self, *, timeout: Duration | None = None) -> bool:
         """Leaves the group at once, without a grace period; the same as :meth:`release`. Messages that wait
         for this member are not delivered.
         """
         return self._call(timeout, "leave")
 
-    def update(self, metadata: V, *, timeout: float | None = None) -> None:
+    def update(self, metadata: V, *, timeout: Duration | None = None) -> None:
         """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
         :meth:`leave`, as the methods below do.
         """
         return self._call(timeout, "update", metadata)
 
-    def receive(self, *, timeout: float | None = None) -> Message[M]:
+    def receive(self, *, timeout: Duration | None = None) -> Message[M]:
         """Waits for the next message to this member or to any, and returns it.
 
         Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes
@@ -3912,14 +3967,14 @@ class Membership(Held, Generic[V, M, R]):
         """
         return self._call(timeout, "receive")
 
-    def messages(self, *, timeout: float | None = None) -> Items[Message[M]]:
+    def messages(self, *, timeout: Duration | None = None) -> Items[Message[M]]:
         """Iterates over the messages as :meth:`receive` returns them, with ``for``. Ends when the
         client leaves. It needs no closing.
         """
         return self._iterate(timeout, "messages")
 
     def acknowledge(
-        self, message: Message[M], reply: R | None = None, *, timeout: float | None = None
+        self, message: Message[M], reply: R | None = None, *, timeout: Duration | None = None
     ) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits.
@@ -3942,20 +3997,20 @@ class Registration(Remote, Generic[V, M, R]):
         """Whether it is a member at this moment. Use it in a readiness check."""
         return self._find().is_member
 
-    def update(self, metadata: V, *, timeout: float | None = None) -> None:
+    def update(self, metadata: V, *, timeout: Duration | None = None) -> None:
         """Replaces the metadata, also for later joins. If the call is cancelled, a later join may undo it."""
         return self._call(timeout, "update", metadata)
 
-    def receive(self, *, timeout: float | None = None) -> Message[M]:
+    def receive(self, *, timeout: Duration | None = None) -> Message[M]:
         """Like :meth:`Membership.receive`, but goes on waiting after a lost session."""
         return self._call(timeout, "receive")
 
-    def messages(self, *, timeout: float | None = None) -> Items[Message[M]]:
+    def messages(self, *, timeout: Duration | None = None) -> Items[Message[M]]:
         """Iterates over the messages as :meth:`receive` returns them, until the block ends."""
         return self._iterate(timeout, "messages")
 
     def acknowledge(
-        self, message: Message[M], reply: R | None = None, *, timeout: float | None = None
+        self, message: Message[M], reply: R | None = None, *, timeout: Duration | None = None
     ) -> bool:
         """Like :meth:`Membership.acknowledge`. Also returns False if the membership that received the message
         is lost. The message may then be delivered again.
@@ -3970,7 +4025,7 @@ class Round(Held):
     error or is cancelled, the client leaves without waiting. A round can be entered once.
     """
 
-    def leave(self, *, timeout: float | None = None) -> None:
+    def leave(self, *, timeout: Duration | None = None) -> None:
         """Leaves, and waits until all other parties have left or are lost. Raises SessionLost if the lease is
         lost. A cancelled call has left.
         """
@@ -3996,23 +4051,23 @@ class KvLease(Held):
         """The lease's number. Other programs find the lease with :meth:`Kv.lease`."""
         return self._find().number
 
-    def renew(self, *, timeout: float | None = None) -> bool:
+    def renew(self, *, timeout: Duration | None = None) -> bool:
         """Starts the time to live again. Returns False if the lease has ended. A lease without a time to live
         needs no renewal.
         """
         return self._call(timeout, "renew")
 
-    def revoke(self, *, timeout: float | None = None) -> bool:
+    def revoke(self, *, timeout: Duration | None = None) -> bool:
         """Ends the lease and waits until all its entries are removed; the same as :meth:`release`. Returns
         False if it had ended.
         """
         return self._call(timeout, "revoke")
 
-    def info(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> LeaseInfo | None:
+    def info(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> LeaseInfo | None:
         """Returns how long the lease lasts, or None if it has ended."""
         return self._call(timeout, "info", read=read)
 
-    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+    def keys(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
         """Iterates over the keys of the entries that end with the lease, in order, with ``for``."""
         return self._iterate(timeout, "keys", read=read)
 

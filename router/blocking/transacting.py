@@ -14,6 +14,7 @@ from quorate.primitives.handles.atomically import StepResult
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
 from quorate.primitives.wire.codec import Key
+from quorate.primitives.wire.durations import Duration
 from quorate.router.blocking.calls import Call, check_timeout
 from quorate.router.blocking.order import ALONE, READ, Turn, turn_across_groups, turn_of
 from quorate.router.blocking.remote import Remote, run_here
@@ -37,7 +38,7 @@ class Transacting(Remote):
         function: Callable[[Transaction, *Arguments], A],
         *args: *Arguments,
         runs: int | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> A:
         """Runs ``function`` with a :class:`Transaction` and ``args`` in the calling thread, and returns its
         result. The writes take effect together, and only if nothing that it has read has changed. Otherwise
@@ -58,11 +59,11 @@ class Transacting(Remote):
 
     @overload
     def transact(
-        self, a: Step[A], /, *, across_groups: bool = False, timeout: float | None = None
+        self, a: Step[A], /, *, across_groups: bool = False, timeout: Duration | None = None
     ) -> tuple[A]: ...
     @overload
     def transact(
-        self, a: Step[A], b: Step[B], /, *, across_groups: bool = False, timeout: float | None = None
+        self, a: Step[A], b: Step[B], /, *, across_groups: bool = False, timeout: Duration | None = None
     ) -> tuple[A, B]: ...
     @overload
     def transact(
@@ -73,7 +74,7 @@ class Transacting(Remote):
         /,
         *,
         across_groups: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> tuple[A, B, C]: ...
     @overload
     def transact(
@@ -85,7 +86,7 @@ class Transacting(Remote):
         /,
         *,
         across_groups: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> tuple[A, B, C, D]: ...
     @overload
     def transact(
@@ -98,7 +99,7 @@ class Transacting(Remote):
         /,
         *,
         across_groups: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> tuple[A, B, C, D, E]: ...
     @overload
     def transact(
@@ -112,14 +113,20 @@ class Transacting(Remote):
         /,
         *,
         across_groups: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> tuple[A, B, C, D, E, F]: ...
     @overload
     def transact(
-        self, *steps: Step[Any] | tuple[Any, ...], across_groups: bool = False, timeout: float | None = None
+        self,
+        *steps: Step[Any] | tuple[Any, ...],
+        across_groups: bool = False,
+        timeout: Duration | None = None,
     ) -> tuple[Any, ...]: ...
     def transact(
-        self, *steps: Step[Any] | tuple[Any, ...], across_groups: bool = False, timeout: float | None = None
+        self,
+        *steps: Step[Any] | tuple[Any, ...],
+        across_groups: bool = False,
+        timeout: Duration | None = None,
     ) -> tuple[Any, ...]:
         """Makes up to 64 calls at one moment, all of them or none, and returns the result of each. A step is
         ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. With
@@ -163,7 +170,7 @@ def _is_held(result: Any) -> bool:
 class _Calls(atomically.Calls):
     """Passes the calls of one ``atomically`` to the client's thread, and waits for them."""
 
-    def __init__(self, client: Transacting, timeout: float | None) -> None:
+    def __init__(self, client: Transacting, timeout: Duration | None) -> None:
         inner = client._find()
         super().__init__(inner._sender(), inner.transact)
         self._thread: Final = client._thread
@@ -261,12 +268,12 @@ class Transaction:
         value: V,
         /,
         *,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         session: bool = False,
         keep_lifetime: bool = False,
     ) -> None: ...
     @overload
-    def put(self, handle: ValueOf[V], value: V, /, *, ttl: float | None = None) -> None: ...
+    def put(self, handle: ValueOf[V], value: V, /, *, ttl: Duration | None = None) -> None: ...
     def put(self, handle: Any, /, *key_and_value: Any, **options: Any) -> None:
         """Sets the entry at the commit, to the value as it is now."""
         self._inner.put(_async(handle), *key_and_value, **options)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 from quorate.primitives.handles.handle import LINEARIZABLE, Handle, ReadLevel
 from quorate.primitives.handles.values import UNTYPED, V
+from quorate.primitives.wire.durations import Duration
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
@@ -59,8 +60,8 @@ class TypedOpeners:
         return cast("Counter", self.open("counter", name, namespace=namespace, read=read))
 
     def lock(
-        self, name: str, *, namespace: str | None = None, reentrant: bool = False, delay: float | None = None,
-        read: ReadLevel = LINEARIZABLE
+        self, name: str, *, namespace: str | None = None, reentrant: bool = False,
+        delay: Duration | None = None, read: ReadLevel = LINEARIZABLE
     ) -> Lock:
         """The lock ``name``; see :class:`~quorate.Lock`."""
         return cast(

@@ -8,10 +8,11 @@ from typing import Any, Final
 
 from quorate.primitives.errors import ClientClosed
 from quorate.primitives.handles.callers import WAITERS, would_wait
+from quorate.primitives.handles.lasting import PATIENCE
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.wire.position import Position
-from quorate.router.client.driver import ClientDriver
+from quorate.router.client.driver import IN_CALL, ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.streams import SessionWatch
 from quorate.router.slots import slot_of_name
@@ -28,6 +29,8 @@ class ClientWatch:
         "_batch",
         "_closed",
         "_driver",
+        "_interruption",
+        "_is_in_call",
         "_options",
         "_ref",
         "_sleeper",
@@ -45,6 +48,9 @@ class ClientWatch:
         self._sleeper: Final = driver.sleeper()
         self._batch = 0
         self._closed = False
+        self._is_in_call = False
+        """Whether a call waits for the watch, and not a loop."""
+        self._interruption: Exception | None = None
         self._thread: Final = get_ident()
         self.waiters: set[Any] | None = None
         """While a task waits for the watch: the blocking calls that wait for that task."""
@@ -80,7 +86,7 @@ class ClientWatch:
         try:
             await driver.checkpoint()
             while not watch.is_live and watch.error is None:
-                await self._park()
+                await self._park(is_in_call=not PATIENCE.get())
             if not watch.is_live and watch.error is not None:
                 raise watch.error
         except BaseException:
@@ -129,21 +135,30 @@ class ClientWatch:
             await self._driver.checkpoint_if_cancelled()
         while (event := self.pop()) is None:
             would_wait()
-            await self._park()
+            await self._park(is_in_call=PATIENCE.get() is False)
         return event
 
-    async def _park(self) -> None:
+    async def _park(self, *, is_in_call: bool) -> None:
         if self._closed:
             raise ClientClosed("the client is closed")
         if self._sleeper.is_asleep:
             raise RuntimeError(
                 "another task waits for this watch's events, which are for one task: call watch() for each"
             )
-        self.waiters = WAITERS.get()
+        self._is_in_call, self._interruption = is_in_call, None
+        self.waiters = IN_CALL if is_in_call and self._driver.overdue is not None else WAITERS.get()
         try:
             await self._sleeper.sleep()
         finally:
-            self.waiters = None
+            self.waiters, self._is_in_call = None, False
+        if self._interruption is not None:
+            raise self._interruption
+
+    def interrupt(self, error: Exception) -> None:
+        """Raises ``error`` in a call that waits for the watch. A loop waits on."""
+        if self._is_in_call:
+            self._interruption = error
+            self.wake()
 
     def wake(self) -> None:
         """Wakes the task that waits for events."""

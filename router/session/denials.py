@@ -37,7 +37,7 @@ def unknown_outcome(reason: object, *, is_denial: bool) -> QuorateError:
 class Denials:
     """Tracks how long the cluster has been refusing a client's token or certificate."""
 
-    __slots__ = ("_files", "_since_ms", "_was_served")
+    __slots__ = ("_files", "_since_ms", "_was_served", "lasting")
 
     def __init__(self, files: str) -> None:
         """``files`` names the files with the client's token or certificate, for error messages. It is empty
@@ -46,12 +46,14 @@ class Denials:
         self._since_ms: int | None = None
         """When the cluster began to refuse the client; None while it serves it."""
         self._was_served = False
+        self.lasting = ""
+        """Why calls fail until the files have something valid; empty while they do not."""
 
     def served(self) -> None:
         """Records that a node has accepted the client's credentials, which ends the current period of
         refusals."""
         self._was_served = True
-        self._since_ms = None
+        self._since_ms, self.lasting = None, ""
 
     def judge(self, now_ms: int, denial: PermissionDenied) -> PermissionDenied | None:
         """Decides what to do after a denial has left the client without any connection. Returns the error
@@ -64,6 +66,9 @@ class Denials:
             self._since_ms = now_ms
         if now_ms < self._since_ms + CHANGE_MS:
             return None
-        return PermissionDenied(
+        self.lasting = (
             f"{denial} (read from {self._files}, which had nothing valid for {CHANGE_MS // 1000} s)"
         )
+        error = PermissionDenied(self.lasting)
+        error._awaits_credentials = True
+        return error

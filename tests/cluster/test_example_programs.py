@@ -415,25 +415,18 @@ def until(probe: Callable[[], Any], check: Callable[[], None] = lambda: None) ->
 
 
 @pytest.mark.long("scenarios")
-def test_one_worker_of_a_fastapi_service_is_the_scheduler(
+def test_the_job_of_a_fastapi_service_outlives_its_worker(
     quorate_url: str, quorate_client: quorate.blocking.Client, tmp_path: Path
 ) -> None:
-    election = quorate_client.election("scheduler")
-
-    def is_complete() -> bool:
-        found = election.leadership()
-        return found.leader is not None and len(found.candidates) == 2
-
     command = ("uvicorn", "--app-dir", str(ROOT / "examples"), "fastapi_scheduler:app")
     with server(tmp_path / "log", quorate_url, *command, "--workers", "3", "--port", "0") as service:
-        until(is_complete)
+        until(quorate_client.value("last scheduler").get)
         status, answer = service.ask("GET", "/")
         assert status == 200
         os.kill(int(answer["scheduler"].rpartition("/")[2]), signal.SIGKILL)
         until(lambda: service.ask("GET", "/")[1]["scheduler"] not in (None, answer["scheduler"]))
         until(lambda: service.ask("GET", "/")[1]["runs"] > answer["runs"])
         service.stop()
-    assert election.leader() is None
 
 
 @pytest.mark.long("scenarios")

@@ -110,7 +110,7 @@ class RecordingClient(Openers):
         if OPERATIONS[kind][op].is_query:
             more |= {"session": self._client, "read": _LEVELS[read.level] if read is not None else None}
             if isinstance(read, Stale):
-                more["bound_ms"] = round(read.max_age * 1000)
+                more["bound_ms"] = round(cast(float, read.max_age) * 1000)
         self._recorder.invoke(process, kind, name, op, args, **more)
         try:
             result = await call()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
@@ -23,6 +23,7 @@ from quorate.primitives.handles.handle import (
     check_revision,
 )
 from quorate.primitives.handles.holding import Fence
+from quorate.primitives.handles.lasting import Resumable
 from quorate.primitives.handles.many import Query, with_all_pages
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
@@ -300,20 +301,28 @@ class Election(WatchedHandle, Generic[V]):
                 return Leadership(found.leader, found.term, tuple(candidates))
             after = rows[-1][0]
 
-    async def observe(self) -> AsyncGenerator[Leadership[V], None]:
+    def observe(self) -> AsyncGenerator[Leadership[V], None]:
         """Yields the current leadership and then every change of it, for ``async for``. ``leader`` is None
-        while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises what
-        watches do. Unlike a watch, it ends if a wait for its next item is cancelled."""
+        while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises
+        what watches do."""
+        return Resumable(self._follow)
+
+    async def _follow(self) -> AsyncGenerator[Callable[[], Awaitable[Leadership[V]]], None]:
+        known: int | None = None
+
+        async def take() -> Leadership[V]:
+            nonlocal known
+            if known is None:
+                answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
+                known = 0 if answer is None else answer.revision
+                is_led = answer is not None and answer.code == Code.OK
+                return _leadership(self._codec, answer.result) if answer is not None and is_led else _NOBODY
+            while (event := await anext(events)).revision <= known:
+                pass
+            return event.value if event.kind == "led" else _NOBODY
+
         async with self.watch() as events:
-            answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
-            known = 0 if answer is None else answer.revision
-            if answer is None or answer.code != Code.OK:
-                yield _NOBODY
-            else:
-                yield _leadership(self._codec, answer.result)
-            async for event in events:
-                if event.revision > known:
-                    yield event.value if event.kind == "led" else _NOBODY
+            yield take
 
     def watch(
         self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES

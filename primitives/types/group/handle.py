@@ -24,6 +24,7 @@ from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, together
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.handles.keeping import Keeping
+from quorate.primitives.handles.lasting import PATIENCE, Patience, outlast
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -44,7 +45,7 @@ from quorate.primitives.types.group.machine import (
 )
 from quorate.primitives.types.map.handle_cached import CachedMap, Caching
 from quorate.primitives.wire.codec import Key, encode_key, read_key
-from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.durations import Duration, to_ttl_ms
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
 from quorate.primitives.wire.together import shown_name
@@ -311,7 +312,7 @@ class _Messages(Taking):
 
     async def __anext__(self) -> Message:
         try:
-            return await self._membership.receive()
+            return await outlast(self._membership.receive)
         except MembershipEnded:
             raise StopAsyncIteration from None
 
@@ -384,7 +385,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         self._replies: Final = codec_of(reply_type)
 
     async def join(
-        self, id: Key, metadata: V | None = None, *, grace: float | None = None
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None
     ) -> Membership[V, M, R]:
         """Joins the group and returns the membership, which is held until it is released or its lease is
         lost.
@@ -408,7 +409,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         key = encode_key(id)
         membership = await self._join(id, key, grace_ms, encoded)
         while membership is None:
-            with suppress(Deleted):
+            with suppress(Deleted), Patience(bool(PATIENCE.get())):
                 async with self._watch(key=key) as events:
                     # The watch has begun, so it reports every change after this attempt.
                     membership = await self._join(id, key, grace_ms, encoded)
@@ -417,7 +418,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         return membership
 
     async def try_join(
-        self, id: Key, metadata: V | None = None, *, grace: float | None = None
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None
     ) -> Membership[V, M, R] | None:
         """Like :meth:`join`, but returns None if another client is the member ``id``."""
         encoded = _encode(self._codec, metadata, "metadata")
@@ -431,7 +432,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         return Membership(self, token, self._port.lease(self._ref), id)
 
     def register(
-        self, id: Key, metadata: V | None = None, *, grace: float | None = None
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None
     ) -> AbstractAsyncContextManager[Registration[V, M, R]]:
         """Stays a member for a block: ``async with group.register("web-1", address):``. The block begins once
         the member has joined, as by :meth:`join`, and the member leaves at its end.
@@ -447,7 +448,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         """Keeps the members in this process, by id: ``async with group.cached() as members:``. Like
         :meth:`members`, it includes lost members during their grace period. The rest is as for
         :meth:`Map.cached`."""
-        return Caching(self.name, self.watch)
+        return Caching(self, self.watch)
 
     async def member(self, id: Key, *, read: ReadLevel | None = None) -> Member[V] | None:
         """Returns a member, or None if there is none with that id."""

@@ -34,7 +34,7 @@ from quorate.primitives.types.kv.handle_watch import Changes, event_shape
 from quorate.primitives.types.kv.handle_watch import KeyRange as KeyRange
 from quorate.primitives.types.kv.machine import KvMachine, Op, QueryOp
 from quorate.primitives.wire.codec import Key, encode_key, read_key
-from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.durations import Duration, to_ttl_ms
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.unreadable import Unreadable
@@ -359,7 +359,7 @@ class Kv(PinnedHandle[V]):
 
     # --- Leases ---------------------------------------------------------------------------------------
 
-    async def grant(self, ttl: float | None = None) -> KvLease:
+    async def grant(self, ttl: Duration | None = None) -> KvLease:
         """Returns a new lease, for entries that are removed when it ends. Without ``ttl`` it lasts as long as
         this client's session; otherwise it ends ``ttl`` seconds after the last :meth:`KvLease.renew`.
 
@@ -397,7 +397,7 @@ class Kv(PinnedHandle[V]):
         the current one."""
         await self._port.command(self._ref, Op.COMPACT, [check_revision(revision)])
 
-    async def keep_history(self, seconds: float | None) -> None:
+    async def keep_history(self, seconds: Duration | None) -> None:
         """Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
         later. None: only :meth:`compact` removes revisions."""
         await self._port.command(self._ref, Op.KEEP, [to_ttl_ms(seconds, "seconds")])

@@ -29,7 +29,7 @@ from quorate.primitives.handles.holding import Acquirer, Fence, Held, Holder
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
-from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.durations import Duration, to_ttl_ms
 from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.records import U64, Answer
 
@@ -158,7 +158,7 @@ class Lock(Handle, Acquirer[Grant]):
         name: str,
         *,
         reentrant: bool = False,
-        delay: float | None = None,
+        delay: Duration | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read)
@@ -338,7 +338,7 @@ class Locks(Acquirer[HeldLocks]):
     __slots__ = ("_blocks", "_locks", "_port")
 
     def __init__(
-        self, port: ClientPort, namespace: str, names: Sequence[str], delay: float | None = None
+        self, port: ClientPort, namespace: str, names: Sequence[str], delay: Duration | None = None
     ) -> None:
         locks = [Lock(port, namespace, name, delay=delay) for name in names]
         by_name = {lock._ref.name: lock for lock in locks}

@@ -23,6 +23,7 @@ from quorate.primitives.errors import (
 from quorate.primitives.handles.callers import current_callers
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64, has_event_loop
 from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.lasting import outlast
 from quorate.primitives.handles.many import Source, Walk, encode_all, in_commands, several
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
@@ -31,7 +32,7 @@ from quorate.primitives.public import publish
 from quorate.primitives.runtime.frames import has_returned
 from quorate.primitives.types.log.machine import APPEND_MAX, INFO, TRIMMED, LogMachine, Op, QueryOp
 from quorate.primitives.wire.codec import check_name
-from quorate.primitives.wire.durations import to_ms
+from quorate.primitives.wire.durations import Duration, to_ms
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
@@ -227,10 +228,10 @@ class _Following(AsyncIterator[LogEntry]):
     async def __anext__(self) -> LogEntry:
         """Waits for the next entry. Raises EntriesMissed if it was removed."""
         if self.in_work is None:
-            return await self._take()
+            return await outlast(self._take)
         caller = current_callers()[-1] if has_event_loop() else None
         self.in_work.pop(caller, None)
-        entry = self.in_work[caller] = await self._take()
+        entry = self.in_work[caller] = await outlast(self._take)
         return entry
 
     async def _take(self) -> LogEntry:
@@ -240,6 +241,8 @@ class _Following(AsyncIterator[LogEntry]):
                     if self._pages is None:
                         self._pages = await self._begin()
                     return await self._next(self._pages)
+                except SessionLost:  # A new consumer was saving its first position.
+                    continue
                 except _Restored:
                     self._pages = None
                     if self._consumer is None:
@@ -478,7 +481,7 @@ class Log(PinnedHandle[V]):
         await self._port.command(self._ref, Op.TRIM, [(1 << 63) - 1])
 
     async def retain(
-        self, *, entries: int | None = None, size: int | None = None, age: float | None = None
+        self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None
     ) -> None:
         """Sets the log's retention limits: a number of entries, the size of their values in
         bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is

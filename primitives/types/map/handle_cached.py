@@ -13,7 +13,8 @@ from typing import Any, Final
 
 import anyio
 
-from quorate.primitives.errors import Deleted, QuorateError
+from quorate.primitives.errors import Deleted, PermissionDenied, QuorateError
+from quorate.primitives.handles.handle import Handle
 from quorate.primitives.handles.keeping import Keeping
 from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
@@ -30,10 +31,21 @@ class CachedMap(Mapping[Any, V]):
     """The entries of a map, or the members of a group, in this process. Any thread can read it like a dict,
     without waiting; see :meth:`Map.cached` and :meth:`Group.cached`."""
 
-    __slots__ = ("_entries", "_error", "_events", "_name", "_partitions", "_process", "_size", "_watch")
+    __slots__ = (
+        "_entries",
+        "_error",
+        "_events",
+        "_get_denial",
+        "_name",
+        "_partitions",
+        "_process",
+        "_size",
+        "_watch",
+    )
 
     def __init__(self) -> None:
         self._name: str
+        self._get_denial: Callable[[], str]
         self._watch: Callable[..., Watch]
         self._entries: dict[Any, Any] = {}
         self._size = 0
@@ -51,6 +63,8 @@ class CachedMap(Mapping[Any, V]):
         """The entries, with all changes that have arrived. Other threads may find tombstones in them."""
         if self._error is not None:  # Nothing cancels the block of a thread, or a reader outside the block.
             raise self._error.with_traceback(None)
+        if denial := self._get_denial():
+            raise PermissionDenied(denial)
         if self._process.is_inherited:
             raise RuntimeError(
                 f"these entries follow the map only in process {self._process.creator}, from which this one"
@@ -162,12 +176,12 @@ class CachedMap(Mapping[Any, V]):
 
 
 class Caching(Keeping[CachedMap[Any]]):
-    """Keeps a :class:`CachedMap` for a block. ``watch`` is that method of the primitive ``name``."""
+    """Keeps a :class:`CachedMap` for a block. ``watch`` is that method of the primitive's handle."""
 
-    def __init__(self, name: str, watch: Callable[..., Watch]) -> None:
+    def __init__(self, handle: Handle, watch: Callable[..., Watch]) -> None:
         def make() -> CachedMap[Any]:
             cached: CachedMap[Any] = CachedMap()
-            cached._name, cached._watch = name, watch
+            cached._name, cached._get_denial, cached._watch = handle.name, handle._port._get_denial, watch
             return cached
 
         super().__init__(make)

@@ -11,6 +11,7 @@ import anyio
 
 from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
 from quorate.primitives.handles.handle import together
+from quorate.primitives.handles.lasting import Patience
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import Watch
 from quorate.primitives.wire.codec import Key, encode_key
@@ -75,7 +76,7 @@ class KeyWait(Generic[E]):
     async def _follow(self, scope: anyio.CancelScope, keys: set[Key], **selection: bytes) -> None:
         """Watches until all ``keys`` have changed. Cancels ``scope`` when the whole call is over."""
         while keys:
-            with suppress(Compacted, Deleted, WatchOverflow):
+            with suppress(Compacted, Deleted, WatchOverflow), Patience(False):
                 async with self._watch(**selection) as events:
                     suspects = set(keys)  # They may have changed before the watch began.
                     while True:

@@ -15,6 +15,7 @@ from quorate.primitives.public import publish
 from quorate.primitives.types.map.handle import Map, lifetime, value_of_row
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.codec import Key, decode_key, read_key
+from quorate.primitives.wire.durations import Duration
 from quorate.primitives.wire.operations import ENTRY_HEADER
 
 T = TypeVar("T")
@@ -109,7 +110,7 @@ class SortedMap(Map[V]):
         return self._item(*row)
 
     async def append(
-        self, prefix: str | bytes, value: V, *, ttl: float | None = None, session: bool = False
+        self, prefix: str | bytes, value: V, *, ttl: Duration | None = None, session: bool = False
     ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
         ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix are

@@ -20,7 +20,7 @@ from quorate.primitives.public import publish
 from quorate.primitives.types.set.handle import Set
 from quorate.primitives.types.sorted_set.machine import SortedSetMachine
 from quorate.primitives.wire.codec import Key, decode_key, read_key
-from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.durations import Duration, to_ttl_ms
 
 
 def _element(key: bytes, row: bytes) -> Key:
@@ -101,7 +101,7 @@ class SortedSet(Set):
         row = await pop_end(self._port, self._ref, last=True)
         return None if row is None else _element(*row)
 
-    async def append(self, prefix: str | bytes, *, ttl: float | None = None) -> Key:
+    async def append(self, prefix: str | bytes, *, ttl: Duration | None = None) -> Key:
         """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
         never used again; see :meth:`SortedMap.append`."""
         key = await append(self._port, self._ref, prefix, [to_ttl_ms(ttl)])

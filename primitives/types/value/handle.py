@@ -17,7 +17,7 @@ from quorate.primitives.public import publish
 from quorate.primitives.replicated import entries
 from quorate.primitives.types.map.handle import Entry, find_form
 from quorate.primitives.types.value.machine import Flag, Op, QueryOp, ValueMachine
-from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.durations import Duration, to_ttl_ms
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer
@@ -115,19 +115,21 @@ class Value(PinnedHandle[V]):
         answer = await self._port.query(self._ref, QueryOp.HAS_REVISION, [check_revision(revision)])
         return revision == 0 if answer is None else answer.code == Code.OK
 
-    async def set(self, value: V, *, ttl: float | None = None) -> int:
+    async def set(self, value: V, *, ttl: Duration | None = None) -> int:
         """Sets the value and returns its new revision."""
         return (await self._set(value, ttl, 0)).revision
 
     @overload
     async def get_and_set(
-        self: Value[Never], value: Any, default: Any = None, *, ttl: float | None = None
+        self: Value[Never], value: Any, default: Any = None, *, ttl: Duration | None = None
     ) -> Any: ...
     @overload
-    async def get_and_set(self, value: V, default: None = None, *, ttl: float | None = None) -> V | None: ...
+    async def get_and_set(
+        self, value: V, default: None = None, *, ttl: Duration | None = None
+    ) -> V | None: ...
     @overload
-    async def get_and_set(self, value: V, default: D, *, ttl: float | None = None) -> V | D: ...
-    async def get_and_set(self, value: V, default: Any = None, *, ttl: float | None = None) -> Any:
+    async def get_and_set(self, value: V, default: D, *, ttl: Duration | None = None) -> V | D: ...
+    async def get_and_set(self, value: V, default: Any = None, *, ttl: Duration | None = None) -> Any:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
         bytes were not a valid value, the new one is still set, and Unreadable is raised."""
         answer = await self._set(value, ttl, Flag.PREVIOUS)
@@ -138,16 +140,16 @@ class Value(PinnedHandle[V]):
             raise replaced.named(f"the previous content of the value {self.name!r}", "the new one is set")
         return replaced
 
-    async def replace(self, value: V, *, revision: int, ttl: float | None = None) -> bool:
+    async def replace(self, value: V, *, revision: int, ttl: Duration | None = None) -> bool:
         """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
         answer = await self._set(value, ttl, Flag.IF_REVISION, check_revision(revision))
         return answer.code == Code.OK
 
-    async def _set(self, value: V, ttl: float | None, flags: int, revision: int = 0) -> Answer:
+    async def _set(self, value: V, ttl: Duration | None, flags: int, revision: int = 0) -> Answer:
         args = [] if ttl is None and not flags else [to_ttl_ms(ttl), flags, revision]
         return await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
 
-    async def compare_and_set(self, old: V | None, new: V, *, ttl: float | None = None) -> bool:
+    async def compare_and_set(self, old: V | None, new: V, *, ttl: Duration | None = None) -> bool:
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
 
@@ -170,16 +172,22 @@ class Value(PinnedHandle[V]):
 
     @overload
     async def compute(
-        self: Value[Never], function: Callable[[Any], Any], default: Any = None, *, ttl: float | None = None
+        self: Value[Never],
+        function: Callable[[Any], Any],
+        default: Any = None,
+        *,
+        ttl: Duration | None = None,
     ) -> Any: ...
     @overload
     async def compute(
-        self, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None
+        self, function: Callable[[V | None], V], default: None = None, *, ttl: Duration | None = None
     ) -> V: ...
     @overload
-    async def compute(self, function: Callable[[V | D], V], default: D, *, ttl: float | None = None) -> V: ...
     async def compute(
-        self, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None
+        self, function: Callable[[V | D], V], default: D, *, ttl: Duration | None = None
+    ) -> V: ...
+    async def compute(
+        self, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None
     ) -> Any:
         """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
         If another client changes the value meanwhile, the function is called again; the value is set once. An

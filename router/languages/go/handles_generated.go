@@ -1948,7 +1948,7 @@ func (h Election[V]) Leadership(ctx context.Context, options ...Option) (Leaders
 var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe", lists: true, cursor: newStateCursor}
 
 // Observe yields the current leadership and then every change of it. Leader is absent while there is no
-// leader. Fails with what watches do. Unlike a watch, it ends if a wait for its next item is cancelled.
+// leader. Fails with what watches do.
 func (h Election[V]) Observe(ctx context.Context) iter.Seq2[Leadership[V], error] {
 	s := newStep(&h.handle, &methodElection_Observe, nil, getLeadership[V])
 	return s.list(ctx)
@@ -2422,7 +2422,7 @@ func (h WorkQueue[V]) Step() WorkQueueSteps[V] {
 	return WorkQueueSteps[V]{h.handle}
 }
 
-var methodWorkQueue_Submit = method{path: "/quorate.v1.WorkQueueService/Submit", options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}}}
+var methodWorkQueue_Submit = method{path: "/quorate.v1.WorkQueueService/Submit", options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}, {"WithKey", 6, "str"}}, since: map[string]int64{"WithKey": 4}}
 
 // Submit is [WorkQueue.Submit] as a step.
 func (h WorkQueueSteps[V]) Submit(value V, options ...Option) *Step[int64] {
@@ -2438,7 +2438,11 @@ func (h WorkQueueSteps[V]) Submit(value V, options ...Option) *Step[int64] {
 // report expired. It never ends early, but a worker may get it a little later. A worker that has the task
 // keeps it, and a dead letter stays. A task that returns after that time is removed.
 //
-// Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never).
+// While a task with the same WithKey is ready, delayed or assigned, the call changes nothing, and returns
+// that task's id. The key is free again once the task is completed, removed, expired or dead. It needs
+// feature level 16.
+//
+// Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never), [WithKey].
 func (h WorkQueue[V]) Submit(ctx context.Context, value V, options ...Option) (int64, error) {
 	return h.Step().Submit(value, options...).run(ctx)
 }

@@ -135,6 +135,8 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 				}()
 			} else if errors.Is(err, ErrSessionLost) || errors.Is(err, ErrOutcomeUnknown) {
 				pause(ctx, 100*time.Millisecond) // The queue hands out again what that session took.
+			} else if errors.Is(err, ErrSessionClosing) {
+				pause(ctx, time.Second) // The next session begins when this one has timed out.
 			} else {
 				yield(nil, err)
 				return

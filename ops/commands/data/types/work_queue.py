@@ -66,6 +66,7 @@ from quorate.primitives.errors import PermissionDenied, ProtocolError, Unavailab
 from quorate.primitives.handles.handle import together
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
 from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, pauses
+from quorate.primitives.wire.together import shown_name
 from quorate.router.client.client import Client
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.observer import clients_of, list_running
@@ -94,6 +95,7 @@ async def submit(
     priority: Whole = 0,
     delay: Seconds = 0.0,
     ttl: Seconds | None = None,
+    key: str | None = None,
 ) -> Answer:
     """Add tasks, and print the id of the first one; the ids of the others follow it.
 
@@ -107,7 +109,14 @@ async def submit(
         Workers get the tasks after this time.
     ttl
         Remove the tasks if they still wait for a worker after this time.
+    key
+        Add nothing while a ready, delayed or assigned task has this key, and print that task's id.
     """
+    if key is not None:
+        if more:
+            raise UsageError("--key belongs to one task: give one VALUE")
+        id = await queue.submit(value, priority=priority, delay=delay, ttl=ttl, key=key)
+        return answer_with(name=queue.name, id=id)
     ids = await queue.submit_many([value, *more], priority=priority, delay=delay, ttl=ttl)
     return Answer({"name": queue.name, "id": ids[0], "submitted": len(ids)}, str(ids[0]))
 
@@ -268,10 +277,10 @@ async def retry(queue: WorkQueue, id: Whole | None = None, /, *, all: Flag = Fal
     """
     if all == (id is not None):
         raise UsageError("give either a task's ID, or --all for all dead letters")
+    if not await _is_there(queue):
+        return None
     if id is not None:
         return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
-    if not await queue.exists():
-        return None
     # All ids come first, so that a task which dies again is not retried for ever.
     ids, retried = [task.id async for task in queue.dead_letters()], 0
     for start in range(0, len(ids), _RETRIED_AT_ONCE):
@@ -287,7 +296,16 @@ async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
 
     Exit code 3: there is no such task.
     """
-    return Answer({"name": queue.name, "id": id, "removed": True}) if await queue.remove(id) else None
+    is_removed = await _is_there(queue) and await queue.remove(id)
+    return Answer({"name": queue.name, "id": id, "removed": True}) if is_removed else None
+
+
+async def _is_there(queue: WorkQueue) -> bool:
+    """A write would create a queue whose name or namespace is mistyped. A transaction's step cannot look."""
+    if queue._port.gathering.step is not None or await queue.exists():
+        return True
+    notice(f"there is no work queue {shown_name(queue.name)} in the namespace {queue.namespace!r}")
+    return False
 
 
 @commands.change

@@ -37,6 +37,7 @@ EXEMPT: Final = {
     "etcd HOLD": "it changes no result; it only keeps a slow read from failing, which any call may do",
     "counter HAS_NUMBER": "only `atomically` sends it; the workload `bank` judges that by its own books",
     "sorted_map HAS_RANGE": "only `atomically` sends it, like HAS_NUMBER",
+    "work_queue SUBMIT_KEYED": "histories record no keys of tasks; test_work_queue_keys.py has a model",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
     **{
         f"machine {operation}": "histories record neither a state machine's version nor its timers"

@@ -58,8 +58,7 @@ public final class DistributedElection<V> {
 
     /**
      * Yields the current leadership and then every change of it. <code>leader</code> is absent while
-     * there is no leader. Throws what watches do. Unlike a watch, it ends if a wait for its next item is
-     * cancelled.
+     * there is no leader. Throws what watches do.
      *
      * @param options <code>timeout</code>
      */

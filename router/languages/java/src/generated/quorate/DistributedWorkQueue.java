@@ -56,8 +56,12 @@ public final class DistributedWorkQueue<V> {
      * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
      * time is removed.
      *
+     * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
+     * nothing, and returns that task's id. The key is free again once the task is completed, removed,
+     * expired or dead. It needs feature level 16.
+     *
      * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
-     * (Duration), <code>timeout</code>
+     * (Duration), <code>key</code> (String), <code>timeout</code>
      */
     public long submit(V value, Option... options) {
         return step().submit(value, options).call();
@@ -343,8 +347,12 @@ public final class DistributedWorkQueue<V> {
          * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
          * time is removed.
          *
+         * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
+         * nothing, and returns that task's id. The key is free again once the task is completed, removed,
+         * expired or dead. It needs feature level 16.
+         *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
-         * (Duration), <code>timeout</code>
+         * (Duration), <code>key</code> (String), <code>timeout</code>
          */
         public CompletableFuture<Long> submit(V value, Option... options) {
             return step().submit(value, options).start();
@@ -566,8 +574,12 @@ public final class DistributedWorkQueue<V> {
          * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
          * time is removed.
          *
+         * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
+         * nothing, and returns that task's id. The key is free again once the task is completed, removed,
+         * expired or dead. It needs feature level 16.
+         *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
-         * (Duration), <code>timeout</code>
+         * (Duration), <code>key</code> (String), <code>timeout</code>
          */
         public Step<Long> submit(V value, Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/Submit", Request.Mode.WRITE, options)
@@ -575,6 +587,7 @@ public final class DistributedWorkQueue<V> {
                 .option(3, Codec.INT, "priority")
                 .option(4, Codec.SECONDS, "delay")
                 .option(5, Codec.SECONDS, "ttl")
+                .optionSince(4, 6, Codec.STR, "key")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }

@@ -2,11 +2,14 @@ package quorate;
 
 import java.time.Duration;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** The loop of {@link DistributedWorkQueue#work}. */
 final class Working<V> {
+    private static final long PAUSE_NANOS = 250_000_000;
+
     private final Supplier<Step<Task<V>>> take;
     private final Duration retryIn;
     private final Consumer<Task<V>> worker;
@@ -30,6 +33,8 @@ final class Working<V> {
                 if (task != null) finish(task);
             } catch (OutcomeUnknownException | SessionLostException error) {
                 Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
+            } catch (SessionClosingException error) { // The next session begins when this one has timed out.
+                LockSupport.parkNanos(PAUSE_NANOS);
             }
         }
     }

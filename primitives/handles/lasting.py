@@ -1,0 +1,100 @@
+"""Lets loops that run for a program's life outlast whatever their client outlasts.
+
+A call fails if the cluster is silent for ``call_timeout``, or refuses a token whose file may still get a new
+one. A loop waits instead. ``PATIENCE`` tells the client which of the two a request or a watch belongs to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import suppress
+from contextvars import ContextVar, Token
+from typing import Any, Final, TypeVar
+
+import anyio
+
+from quorate.primitives.errors import QuorateError, SessionClosing
+
+T = TypeVar("T")
+
+PAUSE_SECONDS: Final = 1.0
+"""The pause before another attempt, after the cluster has refused one."""
+PATIENCE: Final[ContextVar[bool | None]] = ContextVar("quorate patience", default=None)
+"""True in a loop, and False in a call that waits with a watch. By default a request belongs to a call, and
+the wait for a watch's next event to a loop."""
+
+
+class Patience:
+    """Sets ``PATIENCE`` for a ``with`` block."""
+
+    __slots__ = ("_is_patient", "_token")
+
+    def __init__(self, is_patient: bool) -> None:
+        self._is_patient: Final = is_patient
+        self._token: Token[bool | None]
+
+    def __enter__(self) -> None:
+        self._token = PATIENCE.set(self._is_patient)
+
+    def __exit__(self, *_: object) -> None:
+        with suppress(ValueError):  # Python closes an abandoned coroutine in another task.
+            PATIENCE.reset(self._token)
+
+
+def is_passing(error: QuorateError) -> bool:
+    """Whether the client recovers from the error's cause by itself."""
+    return error._awaits_credentials or isinstance(error, SessionClosing)
+
+
+async def outlast(attempt: Callable[[], Awaitable[T]]) -> T:
+    """Waits for a loop's next item. Repeats ``attempt`` after errors that pass."""
+    with Patience(True):
+        while True:
+            try:
+                return await attempt()
+            except QuorateError as error:
+                if not is_passing(error):
+                    raise
+            await anyio.sleep(PAUSE_SECONDS)
+
+
+class Resumable(AsyncGenerator[T, None]):
+    """An async generator that stays usable if a wait for its next item is cancelled.
+
+    ``begin`` is a generator that yields once: the function that waits for an item. It holds what that needs,
+    so the event loop cleans up after an abandoned iteration."""
+
+    __slots__ = ("_begin", "_holder", "_is_over", "_next")
+
+    def __init__(self, begin: Callable[[], AsyncGenerator[Callable[[], Awaitable[T]], None]]) -> None:
+        self._begin: Final = begin
+        self._holder: AsyncGenerator[Callable[[], Awaitable[T]], None] | None = None
+        self._next: Callable[[], Awaitable[T]] | None = None
+        self._is_over = False
+
+    async def asend(self, value: None) -> T:
+        """Waits for the next item."""
+        if self._is_over:
+            raise StopAsyncIteration
+        try:
+            return await outlast(self._take)
+        except Exception:
+            await self.aclose()
+            raise
+
+    async def _take(self) -> T:
+        if self._next is None:
+            self._holder = self._begin()
+            self._next = await anext(self._holder)
+        return await self._next()
+
+    async def athrow(self, kind: Any, value: Any = None, trace: Any = None, /) -> T:
+        """Ends the iteration, and raises the error."""
+        await self.aclose()
+        raise value or kind
+
+    async def aclose(self) -> None:
+        """Ends the iteration."""
+        self._is_over = True
+        if self._holder is not None:
+            await self._holder.aclose()

@@ -1,0 +1,103 @@
+"""``Client.every``: hands each period of time to at most one program.
+
+A map keeps the periods that were handed out, as ranges of their numbers. Each program claims the period that
+its own clock shows. A rule such as "only later periods" would let one clock that runs ahead stop the job.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+import anyio
+
+from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.handles.callers import WAITERS, would_wait
+from quorate.primitives.handles.items import Items
+from quorate.primitives.handles.lasting import PAUSE_SECONDS
+from quorate.primitives.types.map.handle import Map
+
+RANGES_MAX: Final = 32
+_SLEEP_SECONDS_MAX: Final = 5.0
+"""The host's clock may be corrected during a sleep."""
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+
+
+def add_period(ranges: list[list[int]], number: int) -> list[list[int]]:
+    """Returns sorted pairs of a first and a last number that also cover ``number``. If there are too many,
+    the shortest gap is closed: it is a missed period, or leads to those of a clock that is barely wrong."""
+    merged: list[list[int]] = []
+    for first, last in sorted([*ranges, [number, number]]):
+        if merged and first <= merged[-1][1] + 1:
+            merged[-1][1] = max(merged[-1][1], last)
+        else:
+            merged.append([first, last])
+    if len(merged) > RANGES_MAX:
+        at = min(range(1, len(merged)), key=lambda at: merged[at][0] - merged[at - 1][1])
+        merged[at - 1 : at + 1] = [[merged[at - 1][0], merged[at][1]]]
+    return merged
+
+
+class Periods(Items[datetime]):
+    """The periods that this program gets."""
+
+    __slots__ = ("_claims", "_id", "_period_ms", "_problem", "_seen")
+
+    MAY_WAIT: Final = False
+    """Blocking clients claim no period in advance."""
+
+    def __init__(self, claims: Map[Any], period_ms: int) -> None:
+        super().__init__()
+        self._claims: Final = claims
+        self._period_ms: Final = period_ms
+        self._id: Final = os.urandom(8).hex()
+        """Lets it recognize its own claim, if a cancellation or an outage has hidden the outcome."""
+        self._seen: int | None = None
+        """The last period that it got, or found taken."""
+        self._problem: type[Exception] | None = None
+
+    def _read_clock(self) -> tuple[int, float]:
+        """Returns the present period's number, and the seconds until the next."""
+        number, past_ms = divmod(time.time() * 1000, self._period_ms)
+        return int(number), (self._period_ms - past_ms) / 1000
+
+    async def _next(self) -> datetime:
+        WAITERS.set(None)  # No `call_timeout` of a blocking client ends this wait.
+        while True:
+            number, left_s = self._read_clock()
+            if number == self._seen:
+                would_wait()
+                await anyio.sleep(min(left_s, _SLEEP_SECONDS_MAX))
+            elif (is_own := await self._try_claim(number)) is not None and number != self._seen:
+                self._seen = number
+                if is_own and self._read_clock()[0] == number:
+                    return _EPOCH + timedelta(milliseconds=number * self._period_ms)
+
+    async def _try_claim(self, number: int) -> bool | None:
+        """Returns whether this program has the period; None if that is not known yet."""
+        try:
+            is_own = await self._claim(number)
+        except QuorateError as error:
+            if error.retry == Retry.NEVER:
+                raise
+            if type(error) is not self._problem:
+                self._problem = type(error)
+                self._claims._port._warn(f"the job {self._claims.name!r} waits: {error}")
+            await anyio.sleep(PAUSE_SECONDS)
+            return None
+        self._problem = None
+        return is_own
+
+    async def _claim(self, number: int) -> bool | None:
+        entry, claim = await self._claims.entry(self._period_ms), [number, self._id]
+        known = {"periods": [], "last": None} if entry is None else entry.value
+        if not isinstance(known, dict) or known.keys() != {"periods", "last"}:
+            raise ValueError(f"the map {self._claims.name!r} has other data: give the job a name of its own")
+        if any(first <= number <= last for first, last in known["periods"]):
+            return bool(known["last"] == claim)
+        value = {"periods": add_period(known["periods"], number), "last": claim}
+        if entry is None:
+            return await self._claims.put_if_absent(self._period_ms, value) or None
+        return await self._claims.replace(self._period_ms, value, revision=entry.revision) or None

@@ -1,0 +1,79 @@
+"""Ends the blocking calls that wait for overdue requests; see ``router/client/overdue.py``.
+
+Calls set no timers. While any call runs, one task looks at all requests. A request knows the calls that wait
+for it from the context variable ``WAITERS``. A call that waits for its turn has no request yet, so its time
+runs while an earlier call in its lane gets no answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextvars import Context
+from typing import Final
+
+import trio
+
+from quorate.router.blocking.calls import Call
+from quorate.router.blocking.order import LOOK, WAIT
+from quorate.router.client.driver import ClientDriver
+from quorate.router.client.overdue import Overdue
+
+
+class CallTimeout:
+    """The ``call_timeout`` of one client. It belongs to the client's thread."""
+
+    def __init__(
+        self, seconds: float, driver: ClientDriver, tasks: trio.Nursery, cancel: Callable[[Call], object]
+    ) -> None:
+        self._overdue: Final = Overdue(seconds, driver)
+        self._tasks: Final = tasks
+        self._cancel: Final = cancel
+        self._calls: Final[set[Call]] = set()
+        self._is_looking = False
+        self._held_up: dict[Call, float] = {}
+        """For how long each call's lane has been silent."""
+        self._ended_lanes: set[object] = set()
+        """The lanes in which the last look has ended a call. The next call's request is new, but as late."""
+        driver.has_call_timeout = True
+
+    def begin(self, call: Call) -> None:
+        """Applies the timeout to a call that has none of its own."""
+        is_limited = call.timeout is None and not call.outlasts_outages
+        may_hold_up = call.future is not None and call.turn is not None and call.turn.kind not in (WAIT, LOOK)
+        call.waiters = {call} if is_limited or may_hold_up else set()
+        if is_limited:
+            self._calls.add(call)
+            if not self._is_looking:
+                self._is_looking = True
+                Context().run(self._tasks.start_soon, self._look_on)
+
+    def end(self, call: Call) -> None:
+        """Forgets a call. The tasks that it has started may go on."""
+        self._calls.discard(call)
+        if call.waiters is not None:
+            call.waiters.clear()
+
+    async def _look_on(self) -> None:
+        while self._calls:
+            await trio.sleep(self._overdue.pause_s)
+            for call in self._find_late():
+                self._cancel(call)
+        self._is_looking = False
+
+    def _find_late(self) -> set[Call]:
+        waits = self._overdue.look()
+        silent = self._ended_lanes | _list_lanes(one.waiter for one in waits if one.is_unanswered)
+        in_line = {one.waiter for one in waits if one.is_in_line}
+        self._held_up = {
+            call: self._held_up.get(call, 0.0) + self._overdue.pause_s
+            for call in (self._calls - in_line if silent else ())
+            if silent & _list_lanes([call])
+        }
+        late = {call for call, seconds in self._held_up.items() if seconds >= self._overdue.seconds}
+        late |= {one.waiter for one in waits if one.is_overdue} & self._calls
+        self._ended_lanes = _list_lanes(late)
+        return late
+
+
+def _list_lanes(calls: Iterable[Call]) -> set[object]:
+    return {(call.caller, place) for call in calls if call.turn is not None for place in call.turn.places}

@@ -1,0 +1,112 @@
+"""``client.every`` gives each period to at most one program, whatever the hosts' clocks show."""
+
+import asyncio
+import time
+from datetime import UTC, timedelta
+from itertools import islice
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+import quorate
+from quorate.primitives.types.map import handle_periods
+from quorate.primitives.types.map.handle_periods import RANGES_MAX, add_period
+from tests.helpers.steady import steady_cluster
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+PERIOD = timedelta(milliseconds=100)
+
+
+@pytest.fixture(scope="module")
+def node():
+    with steady_cluster(1, groups=2) as running:
+        yield running
+
+
+async def test_no_period_goes_to_two_programs(node):
+    got = []
+
+    async def run():
+        async with node.client() as client:
+            async for due in client.every("shared", PERIOD):
+                assert due.tzinfo is UTC and due.microsecond % 100_000 == 0 and due.timestamp() <= time.time()
+                got.append(due)
+                if len(got) >= 10:
+                    nursery.cancel_scope.cancel()
+
+    with trio.fail_after(GUARD_S):
+        async with trio.open_nursery() as nursery:
+            for _ in range(4):
+                nursery.start_soon(run)
+    assert len(set(got)) == len(got)
+
+
+def test_a_wrong_clock_neither_stops_the_job_nor_repeats_a_period(node, monkeypatch):
+    async def claim(now):
+        monkeypatch.setattr(handle_periods, "time", SimpleNamespace(time=lambda: now))
+        async with node.client() as client:
+            await client.map("clocks", pinned=True).size()
+            periods = client.every("clocks", 3600)
+            waiting = asyncio.ensure_future(anext(periods))
+            while periods._seen is None:
+                await asyncio.sleep(0.01)
+            periods.close()
+            (due,) = await asyncio.gather(waiting, return_exceptions=True)
+            return None if isinstance(due, StopAsyncIteration) else due.timestamp() // 3600
+
+    hours = [1000, 900_000, 1001, 1000, 5, 1002, 900_000, 1005]
+    got = [asyncio.run(claim(3600 * hour + 7)) for hour in hours]
+    assert got == [1000, 900_000, 1001, None, 5, 1002, None, 1005]
+
+
+def test_the_ranges_stay_few_and_keep_all_periods_but_not_the_way_to_a_far_one():
+    random, ranges, numbers = Random(1), add_period([], 10**9), [0]
+    for _ in range(500):
+        numbers.append(numbers[-1] + random.randint(1, 3))
+        ranges = add_period(ranges, numbers[-1])
+        assert len(ranges) <= RANGES_MAX and ranges[-2][1] == numbers[-1]
+    assert all(any(first <= number <= last for first, last in ranges) for number in numbers[1:])
+
+
+def test_threads_get_periods_and_pass_timedeltas(node):
+    second = timedelta(seconds=1)
+    with quorate.blocking.connect(node.url, session_timeout=60 * second, call_timeout=60 * second) as client:
+        first, later = islice(client.every("threads", PERIOD, timeout=60 * second), 2)
+        assert later - first >= PERIOD
+        client.map("m").put("k", 1, ttl=3600 * second, timeout=60 * second)
+        assert 3000 < client.map("m").ttl("k", read=quorate.Stale(0 * second)) <= 3600
+        jobs = client.work_queue("jobs")
+        jobs.set_limits(per=second)
+        assert (
+            jobs.submit(1, ttl=60 * second, key="a")
+            == client.transact(quorate.step(jobs.submit, 2, key="a"))[0]
+        )
+        with (
+            client.lock("l", delay=second),
+            jobs.take(limit=60 * second, retry_in=second, retry_max=2 * second) as task,
+        ):
+            assert task.extend(90 * second)
+        for period, error in ((0, ValueError), (None, TypeError), ("1m", TypeError)):
+            with pytest.raises(error, match="period is"):
+                client.every("wrong", period)
+
+
+def test_a_key_survives_an_export_and_works_in_the_shell(node, tmp_path):
+    from tests.helpers.devprocess import quorate as command
+
+    def run(*words, namespace):
+        done = command(*map(str, words), "--namespace", namespace, url=node.url)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    for key in ("a", "b"):
+        run("work-queue", "submit", "sync", "1", "--key", key, namespace="old")
+    (tmp_path / "export").write_text(run("export", namespace="old"))
+    run("import", tmp_path / "export", namespace="new")
+    assert [run("work-queue", "submit", "sync", "2", "--key", key, namespace="new") for key in "bc"] == [
+        "2\n",
+        "3\n",
+    ]
