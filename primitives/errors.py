@@ -41,9 +41,6 @@ class QuorateError(Exception):
     """The base of all operational errors. ``retry`` says whether the call may be retried."""
 
     retry: ClassVar[Retry] = Retry.NEVER
-    _awaits_credentials = False
-    """Whether the cluster refuses a client that it has served, and whose files may get a new token or
-    certificate."""
 
 
 class Unavailable(QuorateError):
@@ -263,6 +260,17 @@ ERRORS: Final[dict[int, type[QuorateError]]] = {
     Code.FORGOTTEN: ProtocolError,
 }
 """The exception for each code. Its message is the answer's result, decoded as UTF-8."""
+
+
+def mark_late_token(error: QuorateError) -> None:
+    """Notes that the cluster refuses a client that it has served, and whose file may still get a new token.
+    A subclass would change the error's name for programs."""
+    vars(error)["_is_of_late_token"] = True
+
+
+def is_of_late_token(error: QuorateError) -> bool:
+    """Whether :func:`mark_late_token` has marked the error."""
+    return "_is_of_late_token" in vars(error)
 
 
 publish(

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 
 import anyio
 
-from quorate.primitives.errors import QuorateError, SessionClosing
+from quorate.primitives.errors import QuorateError, SessionClosing, is_of_late_token
 
 T = TypeVar("T")
 
@@ -43,7 +43,7 @@ class Patience:
 
 def is_passing(error: QuorateError) -> bool:
     """Whether the client recovers from the error's cause by itself."""
-    return error._awaits_credentials or isinstance(error, SessionClosing)
+    return is_of_late_token(error) or isinstance(error, SessionClosing)
 
 
 async def outlast(attempt: Callable[[], Awaitable[T]]) -> T:
@@ -61,32 +61,33 @@ async def outlast(attempt: Callable[[], Awaitable[T]]) -> T:
 class Resumable(AsyncGenerator[T, None]):
     """An async generator that stays usable if a wait for its next item is cancelled.
 
-    ``begin`` is a generator that yields once: the function that waits for an item. It holds what that needs,
-    so the event loop cleans up after an abandoned iteration."""
+    The cancellation ends the generator that ``begin`` has returned, so nothing is left to close. The next
+    wait calls ``begin`` again, which must continue after the last item."""
 
-    __slots__ = ("_begin", "_holder", "_is_over", "_next")
+    __slots__ = ("_begin", "_items")
 
-    def __init__(self, begin: Callable[[], AsyncGenerator[Callable[[], Awaitable[T]], None]]) -> None:
-        self._begin: Final = begin
-        self._holder: AsyncGenerator[Callable[[], Awaitable[T]], None] | None = None
-        self._next: Callable[[], Awaitable[T]] | None = None
-        self._is_over = False
+    def __init__(self, begin: Callable[[], AsyncGenerator[T, None]]) -> None:
+        self._begin: Callable[[], AsyncGenerator[T, None]] | None = begin
+        """None at the end."""
+        self._items: AsyncGenerator[T, None] | None = None
 
     async def asend(self, value: None) -> T:
         """Waits for the next item."""
-        if self._is_over:
-            raise StopAsyncIteration
         try:
             return await outlast(self._take)
         except Exception:
-            await self.aclose()
+            self._begin = None
             raise
 
     async def _take(self) -> T:
-        if self._next is None:
-            self._holder = self._begin()
-            self._next = await anext(self._holder)
-        return await self._next()
+        if self._begin is None:
+            raise StopAsyncIteration
+        items = self._items = self._items or self._begin()
+        try:
+            return await anext(items)
+        except BaseException:
+            self._items = None
+            raise
 
     async def athrow(self, kind: Any, value: Any = None, trace: Any = None, /) -> T:
         """Ends the iteration, and raises the error."""
@@ -95,6 +96,6 @@ class Resumable(AsyncGenerator[T, None]):
 
     async def aclose(self) -> None:
         """Ends the iteration."""
-        self._is_over = True
-        if self._holder is not None:
-            await self._holder.aclose()
+        self._begin = None
+        if self._items is not None:
+            await self._items.aclose()

@@ -12,27 +12,25 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import ClientClosed, Overloaded
-from quorate.primitives.wire.durations import Duration, to_seconds
+from quorate.primitives.wire.durations import to_seconds
 from quorate.primitives.wire.records import Type
+from quorate.router.client.driver import ClientDriver
 from quorate.router.session.calls import Call as Request
-
-if TYPE_CHECKING:
-    from quorate.router.client.driver import ClientDriver
 
 _LOOKS: Final = 10
 _PAUSE_SECONDS_MIN: Final = 0.01
 
 
-def check_call_timeout(timeout: Duration | None) -> float | None:
+def check_call_timeout(timeout: Any) -> float | None:
     """Returns its seconds. Raises ValueError unless it is None, or finite and above 0."""
-    seconds = to_seconds(timeout)
+    seconds: Any = to_seconds(timeout)
     is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
     if seconds is not None and not (is_number and 0 < seconds < math.inf):
         raise ValueError(f"call_timeout is {seconds!r}; give a number of seconds above 0, or None")
-    return seconds
+    return None if seconds is None else float(seconds)
 
 
 class _Probe(NamedTuple):
@@ -112,3 +110,24 @@ class Overdue:
             return False
         self._probes[group] = probe
         return not probe.request.done and now >= probe.sent + self.seconds
+
+
+class RequestTimeouts:
+    """The ``call_timeout`` of an async client, whose driver calls :meth:`look`."""
+
+    def __init__(self, seconds: float, driver: ClientDriver) -> None:
+        self._overdue: Final = Overdue(seconds, driver)
+        self._driver: Final = driver
+
+    def look(self) -> int:
+        """Raises TimeoutError in the tasks of overdue requests. Returns its pause in milliseconds."""
+        overdue, driver = self._overdue, self._driver
+        for wait in overdue.look():
+            if wait.is_overdue:
+                text = f"the cluster gave no answer within the call_timeout of {overdue.seconds:g} s"
+                error = TimeoutError("; ".join(filter(None, (text, driver.why_waiting()))))
+                if isinstance(wait.awaited, Request):
+                    driver.interrupt(wait.awaited, error)
+                else:
+                    wait.awaited.interrupt(error)
+        return round(1000 * overdue.pause_s)

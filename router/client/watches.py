@@ -146,7 +146,7 @@ class ClientWatch:
                 "another task waits for this watch's events, which are for one task: call watch() for each"
             )
         self._is_in_call, self._interruption = is_in_call, None
-        self.waiters = IN_CALL if is_in_call and self._driver.overdue is not None else WAITERS.get()
+        self.waiters = IN_CALL if is_in_call and self._driver.look_for_overdue is not None else WAITERS.get()
         try:
             await self._sleeper.sleep()
         finally:

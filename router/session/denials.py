@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.errors import OutcomeUnknown, PermissionDenied, QuorateError, Retry
+from quorate.primitives.errors import OutcomeUnknown, PermissionDenied, QuorateError, Retry, mark_late_token
 
 CHANGE_MS: Final = 3000
 """How long a client that was served waits for a valid token or certificate in its files. Nodes close open
@@ -37,17 +37,18 @@ def unknown_outcome(reason: object, *, is_denial: bool) -> QuorateError:
 class Denials:
     """Tracks how long the cluster has been refusing a client's token or certificate."""
 
-    __slots__ = ("_files", "_since_ms", "_was_served", "lasting")
+    __slots__ = ("_files", "_has_token", "_since_ms", "_was_served", "lasting")
 
-    def __init__(self, files: str) -> None:
+    def __init__(self, files: str, has_token: bool = False) -> None:
         """``files`` names the files with the client's token or certificate, for error messages. It is empty
         if there are no such files."""
         self._files: Final = files
+        self._has_token: Final = has_token
         self._since_ms: int | None = None
         """When the cluster began to refuse the client; None while it serves it."""
         self._was_served = False
         self.lasting = ""
-        """Why calls fail until the files have something valid; empty while they do not."""
+        """Why calls fail until the token's file has a valid one; empty while they do not."""
 
     def served(self) -> None:
         """Records that a node has accepted the client's credentials, which ends the current period of
@@ -66,9 +67,9 @@ class Denials:
             self._since_ms = now_ms
         if now_ms < self._since_ms + CHANGE_MS:
             return None
-        self.lasting = (
-            f"{denial} (read from {self._files}, which had nothing valid for {CHANGE_MS // 1000} s)"
-        )
-        error = PermissionDenied(self.lasting)
-        error._awaits_credentials = True
+        text = f"{denial} (read from {self._files}, which had nothing valid for {CHANGE_MS // 1000} s)"
+        error = PermissionDenied(text)
+        if self._has_token:
+            self.lasting = text
+            mark_late_token(error)
         return error

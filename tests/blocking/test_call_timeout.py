@@ -171,7 +171,7 @@ def test_a_wait_ends_only_if_its_own_group_is_down():
         assert waiting.result(GUARD_S) == 1
 
 
-@pytest.mark.parametrize("seconds", [0, -1, float("nan"), float("inf"), "5", True, timedelta(seconds=5)])
+@pytest.mark.parametrize("seconds", [0, -1, float("nan"), float("inf"), "5", True, timedelta()])
 def test_an_invalid_timeout_is_refused_at_once(seconds):
     with pytest.raises(ValueError, match=r"call_timeout is .*; give a number of seconds above 0"):
         connect("quorate://127.0.0.1:1", seconds)

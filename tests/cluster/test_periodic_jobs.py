@@ -11,8 +11,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.types.map import handle_periods
-from quorate.primitives.types.map.handle_periods import RANGES_MAX, add_period
+from quorate.router.client import periods as periods_module
+from quorate.router.client.periods import RANGES_MAX, add_period
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
 
@@ -44,9 +44,10 @@ async def test_no_period_goes_to_two_programs(node):
     assert len(set(got)) == len(got)
 
 
+@pytest.mark.interpreted
 def test_a_wrong_clock_neither_stops_the_job_nor_repeats_a_period(node, monkeypatch):
     async def claim(now):
-        monkeypatch.setattr(handle_periods, "time", SimpleNamespace(time=lambda: now))
+        monkeypatch.setattr(periods_module, "time", SimpleNamespace(time=lambda: now))
         async with node.client() as client:
             await client.map("clocks", pinned=True).size()
             periods = client.every("clocks", 3600)

@@ -41,12 +41,6 @@ EXCEPTIONS: Final[dict[str, str]] = {
     "test_a_standby_with_other_code_exits_at_its_start_or_at_its_takeover": (
         "A process with an edited class refused to start."
     ),
-    **{
-        f"tests/cluster/test_atomically.py::test_a_read_beyond_the_snapshot_is_checked[{where}-900000]": (
-            "No snapshot covered over 1.5 MiB, so writers could keep such a function running."
-        )
-        for where in ("across groups", "one slot")
-    },
 }
 """The ids of the release's tests that must fail now, each with the wrong result that was corrected."""
 ENDLESS: Final = (_DIFFERING,)

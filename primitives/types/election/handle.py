@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
@@ -305,24 +305,28 @@ class Election(WatchedHandle, Generic[V]):
         """Yields the current leadership and then every change of it, for ``async for``. ``leader`` is None
         while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises
         what watches do."""
-        return Resumable(self._follow)
+        position: Position | None = None
+        last: Leadership[V] | None = None
+        known = 0
 
-    async def _follow(self) -> AsyncGenerator[Callable[[], Awaitable[Leadership[V]]], None]:
-        known: int | None = None
+        async def follow() -> AsyncGenerator[Leadership[V], None]:
+            nonlocal position, last, known
+            async with self.watch(position=position) as events:
+                if position is None:
+                    answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
+                    position, known = events.position, 0 if answer is None else answer.revision
+                    if answer is None or answer.code != Code.OK:
+                        first = _NOBODY
+                    else:
+                        first = _leadership(self._codec, answer.result)
+                    if first != last:
+                        yield (last := first)
+                async for event in events:
+                    position = events.position
+                    if event.revision > known:
+                        yield (last := event.value if event.kind == "led" else _NOBODY)
 
-        async def take() -> Leadership[V]:
-            nonlocal known
-            if known is None:
-                answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
-                known = 0 if answer is None else answer.revision
-                is_led = answer is not None and answer.code == Code.OK
-                return _leadership(self._codec, answer.result) if answer is not None and is_led else _NOBODY
-            while (event := await anext(events)).revision <= known:
-                pass
-            return event.value if event.kind == "led" else _NOBODY
-
-        async with self.watch() as events:
-            yield take
+        return Resumable(follow)
 
     def watch(
         self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES
