@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Literal, assert_type
 from uuid import UUID
@@ -95,6 +96,8 @@ async def transactions(client: quorate.Client, users: quorate.Map[User], plain: 
 
     assert_type((await client.atomically(book, 14, runs=20)).result, int)
     await client.atomically(book, "noon")  # type: ignore  # noqa: PGH003 (threads get another code)
+    async for due in client.every("report", timedelta(minutes=1)):
+        assert_type(due, datetime)
 
 
 async def untyped(

@@ -17,6 +17,7 @@ def attempt(one, way):
     (worker,) = one.sessions(1)
     id, token, _, value = one.take(worker, 10 if way == "limit" else 0)
     if way == "crash":
+        one.pass_time(5000)  # Half a session timeout, so that each worker counts.
         worker.expire()
     elif way != "limit":
         assert one.do(worker, Op.FAIL, id, token, 10 if way == "pause" else 0).code == Code.OK

@@ -104,7 +104,10 @@ async def test_a_revoked_token_ends_what_is_open_although_access_control_is_off(
             id = token.read_text().split("_")[1]
             assert await anyio.to_thread.run_sync(node.run, "token", "revoke", id) == 0
             with pytest.raises(quorate.PermissionDenied):
+                await client.map("watched").wait_for(["never"])
+            with anyio.move_on_after(0.1) as wait:
                 await anext(events)
+            assert wait.cancelled_caught, "the watch waits for a new token in the file"
 
 
 async def test_nodes_still_need_a_certificate(node: Node) -> None:
