@@ -14,6 +14,7 @@ from cbor2 import dumps, loads
 import quorate
 from quorate.bench.verify.streams.sockets import Shape
 from quorate.bench.verify.world.network import Weather
+from quorate.router.client.client import attach
 from quorate.router.links.link import SocketLink
 from quorate.router.session.held_answers import LEADER_MS
 from quorate.shards.engine.watches.group_watches import CONNECTIONS_A_MS
@@ -61,6 +62,12 @@ class Reader:
     def etcd(self, method, **fields):
         path, request = etcd_client.path_of(method), etcd_client.request_of(method, fields)
         return self.call(ETCD, path, request, partial(decode, f"{method}Response"), method != "Watch")
+
+
+@pytest.fixture(autouse=True)
+def simulated_clock(monkeypatch):
+    """The clients inside a node's APIs would otherwise time their retries by the host's clock."""
+    monkeypatch.setitem(attach.__kwdefaults__, "clock", lambda: round(trio.current_time() * 1000))
 
 
 # --- Changes ------------------------------------------------------------------------------------------------
