@@ -13,12 +13,20 @@ from typing import Any, Final, TypeVar
 
 import anyio
 
-from quorate.primitives.errors import QuorateError, SessionClosing, is_of_late_token
+from quorate.primitives.errors import (
+    QuorateError,
+    QuotaExceeded,
+    SessionClosing,
+    Unavailable,
+    is_of_late_token,
+)
 
 T = TypeVar("T")
 
 PAUSE_SECONDS: Final = 1.0
 """The pause before another attempt, after the cluster has refused one."""
+_PASSING: Final = (QuotaExceeded, SessionClosing, Unavailable)
+"""Not their subclasses, such as ClientClosed."""
 PATIENCE: Final[ContextVar[bool | None]] = ContextVar("quorate patience", default=None)
 """True in a loop, and False in a call that waits with a watch. By default a request belongs to a call, and
 the wait for a watch's next event to a loop."""
@@ -42,8 +50,8 @@ class Patience:
 
 
 def is_passing(error: QuorateError) -> bool:
-    """Whether the client recovers from the error's cause by itself."""
-    return is_of_late_token(error) or isinstance(error, SessionClosing)
+    """Whether the error's cause ends without a change of the program."""
+    return is_of_late_token(error) or type(error) in _PASSING
 
 
 async def outlast(attempt: Callable[[], Awaitable[T]]) -> T:

@@ -52,8 +52,9 @@ class Periods(Items[datetime]):
         super().__init__()
         self._claims: Final = claims
         self._period_ms: Final = period_ms
-        self._id: Final = os.urandom(8).hex()
-        """Lets it recognize its own claim, if a cancellation or an outage has hidden the outcome."""
+        self._id = os.urandom(8).hex()
+        """Lets it recognize its own claim, if a cancellation or an outage has hidden the outcome. Each claim
+        has another, since a clock that is set back shows the same period again."""
         self._seen: int | None = None
         """The last period that it got, or found taken."""
         self._problem: type[Exception] | None = None
@@ -71,7 +72,7 @@ class Periods(Items[datetime]):
                 would_wait()
                 await anyio.sleep(min(left_s, _SLEEP_SECONDS_MAX))
             elif (is_own := await self._try_claim(number)) is not None and number != self._seen:
-                self._seen = number
+                self._seen, self._id = number, os.urandom(8).hex()
                 if is_own and self._read_clock()[0] == number:
                     return _EPOCH + timedelta(milliseconds=number * self._period_ms)
 

@@ -63,6 +63,18 @@ def test_a_wrong_clock_neither_stops_the_job_nor_repeats_a_period(node, monkeypa
     assert got == [1000, 900_000, 1001, None, 5, 1002, None, 1005]
 
 
+@pytest.mark.interpreted
+async def test_a_clock_that_is_set_back_repeats_no_period(node, monkeypatch):
+    clock = SimpleNamespace(time=lambda: now)
+    monkeypatch.setattr(periods_module, "time", clock)
+    async with node.client() as client:
+        periods = client.every("set back", 0.05)
+        for now, is_new in ((100.01, True), (100.06, True), (100.01, False), (100.06, False), (100.11, True)):
+            with trio.move_on_after(GUARD_S if is_new else 0.2) as wait:
+                await anext(periods)
+            assert wait.cancelled_caught != is_new, now
+
+
 def test_the_ranges_stay_few_and_keep_all_periods_but_not_the_way_to_a_far_one():
     random, ranges, numbers = Random(1), add_period([], 10**9), [0]
     for _ in range(500):
