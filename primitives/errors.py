@@ -262,15 +262,14 @@ ERRORS: Final[dict[int, type[QuorateError]]] = {
 """The exception for each code. Its message is the answer's result, decoded as UTF-8."""
 
 
-def mark_late_token(error: QuorateError) -> None:
-    """Notes that the cluster refuses a client that it has served, and whose file may still get a new token.
-    A subclass would change the error's name for programs."""
-    vars(error)["_is_of_late_token"] = True
+AWAITS_TOKEN: Final = "; the client keeps rereading its token file"
+"""Part of the text of a denial for a client that the cluster has served, and whose file may still get a
+new token. A subclass would change the error's name for programs."""
 
 
 def is_of_late_token(error: QuorateError) -> bool:
-    """Whether :func:`mark_late_token` has marked the error."""
-    return "_is_of_late_token" in vars(error)
+    """Whether the error ends once the client's file has a valid token."""
+    return AWAITS_TOKEN in str(error)
 
 
 publish(

@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 import anyio
 
 from quorate.primitives.errors import (
+    DiskFull,
     QuorateError,
     QuotaExceeded,
     SessionClosing,
@@ -25,7 +26,7 @@ T = TypeVar("T")
 
 PAUSE_SECONDS: Final = 1.0
 """The pause before another attempt, after the cluster has refused one."""
-_PASSING: Final = (QuotaExceeded, SessionClosing, Unavailable)
+_PASSING: Final = (DiskFull, QuotaExceeded, SessionClosing, Unavailable)
 """Not their subclasses, such as ClientClosed."""
 PATIENCE: Final[ContextVar[bool | None]] = ContextVar("quorate patience", default=None)
 """True in a loop, and False in a call that waits with a watch. By default a request belongs to a call, and

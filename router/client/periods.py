@@ -98,7 +98,9 @@ class Periods(Items[datetime]):
             raise ValueError(f"the map {self._claims.name!r} has other data: give the job a name of its own")
         if any(first <= number <= last for first, last in known["periods"]):
             return bool(known["last"] == claim)
-        value = {"periods": add_period(known["periods"], number), "last": claim}
+        ranges = add_period(known["periods"], number)
+        # A full quota permits only values that do not grow, so copies of a range fill the unused places.
+        value = {"periods": ranges + ranges[-1:] * (RANGES_MAX - len(ranges)), "last": claim}
         if entry is None:
             return await self._claims.put_if_absent(self._period_ms, value) or None
         return await self._claims.replace(self._period_ms, value, revision=entry.revision) or None

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.errors import OutcomeUnknown, PermissionDenied, QuorateError, Retry, mark_late_token
+from quorate.primitives.errors import AWAITS_TOKEN, OutcomeUnknown, PermissionDenied, QuorateError, Retry
 
 CHANGE_MS: Final = 3000
 """How long a client that was served waits for a valid token or certificate in its files. Nodes close open
@@ -68,8 +68,6 @@ class Denials:
         if now_ms < self._since_ms + CHANGE_MS:
             return None
         text = f"{denial} (read from {self._files}, which had nothing valid for {CHANGE_MS // 1000} s)"
-        error = PermissionDenied(text)
         if self._has_token:
-            self.lasting = text
-            mark_late_token(error)
-        return error
+            text = self.lasting = text + AWAITS_TOKEN
+        return PermissionDenied(text)

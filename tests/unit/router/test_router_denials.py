@@ -6,6 +6,7 @@ import pytest
 
 from quorate.ops.cli import exits
 from quorate.primitives.errors import Code, OutcomeUnknown, PermissionDenied, QuotaExceeded, Retry
+from quorate.primitives.handles.lasting import is_passing
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.election.machine import ElectionMachine
 from quorate.primitives.types.lock.machine import Op as LockOp
@@ -87,6 +88,8 @@ def test_without_a_valid_token_calls_wait_for_the_stated_time_and_the_error_name
     driver.run(lambda: driver.core.denied is not None)
     assert CHANGE_MS <= driver.now_ms - begun_ms < CHANGE_MS + 1500
     assert f"read from {FILE}, which had nothing valid for 3 s" in str(driver.core.denied)
+    assert is_passing(driver.core.denied)
+    assert not is_passing(PermissionDenied("no right"))
     driver.core.denied = None
     secured.file = "new"
     driver.wait(driver.command(counter("a"), CounterOp.ADD, [1]))

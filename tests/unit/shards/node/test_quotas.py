@@ -339,6 +339,19 @@ async def test_a_worker_waits_out_a_quota_of_waiting_calls(tmp_path: Path) -> No
 
 
 @pytest.mark.usefixtures("counts_soon")
+async def test_a_periodic_job_skips_periods_in_a_full_quota_and_continues(tmp_path: Path) -> None:
+    async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
+        periods = shop.every("report", 0.1)
+        first = await anext(periods)
+        await shop.admin("quota-set", "shop", 10)
+        with pytest.raises(quorate.QuotaExceeded):
+            for number in range(100_000):
+                await shop.map("carts").put(number, "full")
+        await trio.sleep(0.3)
+        assert (await anext(periods) - first).total_seconds() > 0.15
+
+
+@pytest.mark.usefixtures("counts_soon")
 async def test_a_quota_of_watches_refuses_new_ones_until_some_end(tmp_path: Path) -> None:
     async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
         value, users = shop.value("settings"), shop.map("users")
