@@ -4,6 +4,7 @@
   replica. Files named ``handle*.py`` run in the client
 - ``replicated/``: what the state machines share
 - ``handles/``: what the handles share; ``runtime/``: what they assume of Python, trio and anyio
+- ``transactions/``: the client's side of transactions, which uses the handles of several types
 - ``wire/``: the formats and limits that both sides use
 - ``host/``: runs the state machines of a Raft group
 - ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a level

@@ -186,7 +186,7 @@ TYPES: Final = (
 
 def machines() -> dict[int, Machine]:
     """One state machine of each type, by the type's number, the catalog's included."""
-    from quorate.primitives.host.catalog import CatalogMachine
+    from quorate.primitives.host.partitions.catalog import CatalogMachine
 
     built: dict[int, Machine] = {CatalogMachine.TYPE: CatalogMachine()}
     for found in TYPES:

@@ -25,8 +25,6 @@ from quorate.primitives.errors import TypeMismatch as TypeMismatch
 from quorate.primitives.errors import Unavailable as Unavailable
 from quorate.primitives.errors import UpgradeNeeded as UpgradeNeeded
 from quorate.primitives.errors import WatchOverflow as WatchOverflow
-from quorate.primitives.handles.atomically import StepResult as StepResult
-from quorate.primitives.handles.atomically import Transaction as Transaction
 from quorate.primitives.handles.handle import LINEARIZABLE as LINEARIZABLE
 from quorate.primitives.handles.handle import SEQUENTIAL as SEQUENTIAL
 from quorate.primitives.handles.handle import Causal as Causal
@@ -39,6 +37,8 @@ from quorate.primitives.handles.steps import Step as Step
 from quorate.primitives.handles.steps import step as step
 from quorate.primitives.handles.watch import Event as Event
 from quorate.primitives.handles.watching import Watch as Watch
+from quorate.primitives.transactions.atomically import StepResult as StepResult
+from quorate.primitives.transactions.atomically import Transaction as Transaction
 from quorate.primitives.types.barrier.handle import Barrier as Barrier
 from quorate.primitives.types.barrier.handle import BrokenBarrier as BrokenBarrier
 from quorate.primitives.types.barrier.handle import Round as Round

@@ -28,8 +28,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from quorate.primitives.host.catalog import REMAINS
-from quorate.primitives.host.layout import table_prefix
+from quorate.primitives.host.partitions.catalog import REMAINS
+from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
 from quorate.shards.storage.store.foreign_folders import open_to_write
 from quorate.shards.storage.store.small_file import sync_directory

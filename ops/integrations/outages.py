@@ -31,7 +31,7 @@ from quorate.primitives.process_local import ProcessLocal
 from quorate.router.blocking.client import is_refused
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import this_thread
-from quorate.router.session.node_requests import unreachable
+from quorate.router.session.network.node_requests import unreachable
 
 TRANSIENT: Final = (OutcomeUnknown, Overloaded, SessionClosing, SessionLost, TimeoutError, Unavailable)
 """Errors after which the same call may succeed."""

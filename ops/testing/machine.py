@@ -12,9 +12,9 @@ from sortedcontainers import SortedDict
 
 from quorate.primitives.errors import ERRORS, Code, QuorateError
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.host.history import read_event
-from quorate.primitives.host.layout import TARGET
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.history import read_event
+from quorate.primitives.host.rows.layout import TARGET
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.public import publish
 from quorate.primitives.registry import machines

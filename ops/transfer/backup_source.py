@@ -21,7 +21,7 @@ from quorate.ops.transfer.sources import Primitive
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.applier import Applier, ApplierLimits
-from quorate.primitives.host.catalog import CatalogOp, decode_found, decode_listed, lookup_query
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found, decode_listed, lookup_query
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX

@@ -18,7 +18,7 @@ from quorate.ops.cli.progress import Progress
 from quorate.ops.transfer.lines import FORMAT, VERSION, Fields, Line
 from quorate.ops.transfer.loaders import LOADERS, Entry, Plan, Write, plan_of
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.host.catalog import CatalogOp, create_arguments
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import command
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import U32, Type

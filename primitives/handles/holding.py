@@ -4,14 +4,14 @@ A holder learns of a lost lease before another client gets the grant, and needs 
 sides count the session timeout, and the client starts earlier and stops sooner:
 
 1. The client counts from when it *sent* the last keepalive that was confirmed, less a margin for clock drift
-   (``router/session/leases.py``). At that deadline ``lost`` is true, and the block is cancelled.
+   (``router/session/leasing/leases.py``). At that deadline ``lost`` is true, and the block is cancelled.
 2. The leader counts from when that keepalive *arrived*. It confirms one only after proving that it still
    leads, and a new leader restarts all leases (``shards/replica/group/leases.py``).
 3. At its own deadline, the leader logs the session's end. Only that entry frees the grant
-   (``host/sessions.py``).
+   (``host/clients/sessions.py``).
 
 The order also holds when the slot moves (``host/moving/moves.py``), when an administrator ends the session
-(``host/sessions.py``), and when the primitive is deleted (``host/draining.py``).
+(``host/clients/sessions.py``), and when the primitive is deleted (``host/partitions/draining.py``).
 
 The trap: a process can be paused between a check and its next action. Only fencing covers that gap: the
 token outside the cluster, and :meth:`Fence.check` in a transaction.

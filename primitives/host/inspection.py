@@ -6,16 +6,16 @@ from collections.abc import Container, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.host.catalog import decode_listed_row, is_listed
-from quorate.primitives.host.comparing import is_inert
+from quorate.primitives.host.clients.deduplication import DeduplicationTable, Target
+from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.context import HOLDER, HostContext
-from quorate.primitives.host.deduplication import DeduplicationTable, Target
-from quorate.primitives.host.instances import Instance, Instances
-from quorate.primitives.host.layout import ATTENDED, GROUP_NAMES, TARGET, HostTable, after, target_of
-from quorate.primitives.host.sessions import SessionTable
+from quorate.primitives.host.partitions.catalog import decode_listed_row, is_listed
+from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.rows.layout import ATTENDED, GROUP_NAMES, TARGET, HostTable, after, target_of
+from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.timers import is_apart
+from quorate.primitives.host.user_machines.comparing import is_inert
 from quorate.primitives.replicated.machine import View
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId

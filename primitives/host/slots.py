@@ -14,11 +14,11 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from quorate.primitives.host.budget import unlimited
-from quorate.primitives.host.layout import PREFIX, HostTable, after, host_prefix, timer_slot
-from quorate.primitives.host.ranges import RangeReader, under
-from quorate.primitives.host.sessions import Session, SlotSessions
-from quorate.primitives.host.tables import BufferedTable, Rows, Tables
+from quorate.primitives.host.clients.sessions import Session, SlotSessions
+from quorate.primitives.host.rows.budget import unlimited
+from quorate.primitives.host.rows.layout import PREFIX, HostTable, after, host_prefix, timer_slot
+from quorate.primitives.host.rows.ranges import RangeReader, under
+from quorate.primitives.host.rows.tables import BufferedTable, Rows, Tables
 from quorate.primitives.host.timers import TimerCount, Timers, read_timer
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U16, U32, U64, decode_slots, encode_slots

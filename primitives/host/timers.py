@@ -13,8 +13,8 @@ from typing import Final
 
 from xxhash import xxh3_64_intdigest
 
-from quorate.primitives.host.layout import TARGET, HostTable, host_prefix
-from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.rows.layout import TARGET, HostTable, host_prefix
+from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.wire.ids import GROUP_SLOT
 
 _HANDLE: Final = struct.Struct(">QQ")

@@ -1,7 +1,7 @@
 """The ids of sessions that another node can take over, and a group's answer to TAKE_OVER.
 
 Such an id has three parts: 10 secret bytes, a mark, and a *generation*. All ids with the same secret bytes
-are a *family*. ``host/takeovers.py`` explains what a takeover does.
+are a *family*. ``host/clients/takeovers.py`` explains what a takeover does.
 """
 
 from __future__ import annotations

@@ -136,7 +136,7 @@ def _load_for_threads() -> None:
     import has half a module, and a lock that no thread releases."""
     anyio.get_available_backends()
     import_module("encodings.idna")
-    import_module("quorate.primitives.handles.transaction")
+    import_module("quorate.primitives.transactions.transaction")
     encode_given(datetime.now(UTC))  # cbor2 then imports the modules of all classes that it knows.
 
 

@@ -7,12 +7,13 @@ from functools import wraps
 from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any, Final, Generic, Never, ParamSpec, TypeVar, TypeVarTuple, overload
 
-from quorate.primitives.handles import atomically, holding
-from quorate.primitives.handles.atomic_reads import Name, Read
-from quorate.primitives.handles.atomic_snapshots import Snapshot
-from quorate.primitives.handles.atomically import StepResult
+from quorate.primitives.handles import holding
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
+from quorate.primitives.transactions import atomically
+from quorate.primitives.transactions.atomic_reads import Name, Read
+from quorate.primitives.transactions.atomic_snapshots import Snapshot
+from quorate.primitives.transactions.atomically import StepResult
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.durations import Duration
 from quorate.router.blocking.calls import Call, check_timeout

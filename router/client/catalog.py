@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from quorate.primitives.errors import Code, QuorateError, Unavailable
 from quorate.primitives.handles.callers import current_callers
 from quorate.primitives.handles.reference import Reference
-from quorate.primitives.host.catalog import Listed, decode_listed
+from quorate.primitives.host.partitions.catalog import Listed, decode_listed
 from quorate.primitives.registry import names
 from quorate.primitives.wire.codec import check_namespace
 from quorate.primitives.wire.ids import GroupId

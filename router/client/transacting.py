@@ -10,8 +10,8 @@ from quorate.primitives.handles.handle import ClientPort
 from quorate.primitives.handles.steps import Step
 
 if TYPE_CHECKING:
-    from quorate.primitives.handles.atomically import Transaction
-    from quorate.primitives.handles.transaction import TransactCall
+    from quorate.primitives.transactions.atomically import Transaction
+    from quorate.primitives.transactions.transaction import TransactCall
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -56,7 +56,10 @@ class Transacting:
         The function may use 64 keys, ranges and steps in all, in any primitives of one namespace. The rest is
         as for :meth:`transact` across groups. Needs feature level 15.
         """
-        from quorate.primitives.handles.atomically import Calls, run_atomically  # It loads maps and values.
+        from quorate.primitives.transactions.atomically import (  # It loads maps and values.
+            Calls,
+            run_atomically,
+        )
 
         return await run_atomically(Calls(self._sender(), self.transact), function, args, runs)
 
@@ -141,6 +144,8 @@ class Transacting:
 
 @cache
 def _transaction() -> type[TransactCall]:
-    from quorate.primitives.handles.transaction import TransactCall  # It loads the descriptions of all types.
+    from quorate.primitives.transactions.transaction import (
+        TransactCall,  # It loads the descriptions of all types.
+    )
 
     return TransactCall

@@ -14,7 +14,7 @@ from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.wire.position import Position
 from quorate.router.client.driver import IN_CALL, ClientDriver
 from quorate.router.interrupts import uninterrupted
-from quorate.router.session.streams import SessionWatch
+from quorate.router.session.watching.streams import SessionWatch
 from quorate.router.slots import slot_of_name
 
 _BATCH_MAX: Final = 64

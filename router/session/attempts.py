@@ -14,7 +14,7 @@ from enum import Enum
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, InvariantViolation, OutcomeUnknown, Overloaded, SessionLost
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.attempt_records import Share, attempt_id
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GroupId, Revision, SlotId

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.handles.reference import Reference
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.limits import INT_MAX

@@ -16,9 +16,9 @@ from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import U32, Answer, Read
 from quorate.router.session.calls import Call, CallQueue, QueryEncoder, ReplicaRead, SessionContext, error_of
-from quorate.router.session.connections import Connections, Outgoing
-from quorate.router.session.groups import GroupSession
-from quorate.router.session.routes import NodeLink, replica_nodes
+from quorate.router.session.delivery.groups import GroupSession
+from quorate.router.session.network.connections import Connections, Outgoing
+from quorate.router.session.network.routes import NodeLink, replica_nodes
 
 PATIENCE_MS: Final = 1000
 """The client gives up a replica after this long. Nodes that cannot serve refuse sooner."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.primitives.host.tables import CacheBudget
+from quorate.primitives.host.rows.tables import CacheBudget
 from quorate.primitives.wire.ids import GroupId
 from quorate.shards.engine.context import NodeContext
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.host.budget import WorkBudget
+from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.settings import EngineSettings
@@ -42,7 +42,7 @@ class NodeContext:
         """Its budget for reading the rows of moving slots."""
 
     def begin_round(self) -> None:
-        """Renews the budgets of the background jobs; see ``primitives/host/budget.py``."""
+        """Renews the budgets of the background jobs; see ``primitives/host/rows/budget.py``."""
         self.applying_work.renew()
         self.measuring_work.renew()
         self.exporting_work.renew()

@@ -27,7 +27,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, decode_found, lookup_id_query
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found, lookup_id_query
 from quorate.primitives.wire.ids import GroupId, PrimitiveId
 from quorate.primitives.wire.records import (
     QUERY_OPERATION_AT,

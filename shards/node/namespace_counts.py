@@ -18,7 +18,7 @@ import trio
 from quorate.primitives.errors import ProtocolError, Unavailable
 from quorate.primitives.handles.handle import together
 from quorate.primitives.handles.reference import Resolved
-from quorate.primitives.host.catalog import Listed
+from quorate.primitives.host.partitions.catalog import Listed
 from quorate.primitives.registry import machines
 from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision

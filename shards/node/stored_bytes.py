@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 import trio
 
-from quorate.primitives.host.history import EVENT_ID, HAS_PREVIOUS, HEAD, KEPT, history_prefix
-from quorate.primitives.host.instances import instance_key
-from quorate.primitives.host.layout import TARGET, after
+from quorate.primitives.host.partitions.history import EVENT_ID, HAS_PREVIOUS, HEAD, KEPT, history_prefix
+from quorate.primitives.host.partitions.instances import instance_key
+from quorate.primitives.host.rows.layout import TARGET, after
 from quorate.primitives.registry import machines
 from quorate.primitives.types.kv.machine_leases import LEASES
 from quorate.primitives.types.log.machine import CONSUMERS

@@ -9,7 +9,7 @@ import trio
 
 import quorate
 from quorate import NotApplied, step
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.codec import encode_key, encode_value, pack
 from quorate.primitives.wire.records import Type
 from quorate.primitives.wire.transaction_records import Part, PartKind, encode_parts

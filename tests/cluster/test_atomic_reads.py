@@ -9,7 +9,7 @@ import trio
 import quorate
 from quorate import blocking, step
 from quorate.ops.cli.app import run
-from quorate.primitives.handles import atomically
+from quorate.primitives.transactions import atomically
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 

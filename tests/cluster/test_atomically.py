@@ -18,8 +18,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.handles import atomically
 from quorate.primitives.handles.holding import Held
+from quorate.primitives.transactions import atomically
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
 

@@ -10,7 +10,7 @@ import trio
 import quorate
 from quorate import ConditionFailed, EtcdPut, Put, TooLarge, step
 from quorate.primitives.handles.handle import together
-from quorate.primitives.handles.transaction import TransactCall
+from quorate.primitives.transactions.transaction import TransactCall
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
 

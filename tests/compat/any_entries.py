@@ -6,7 +6,7 @@ import random
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import (

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.types.machine.machine import MachineMachine
 from quorate.primitives.wire.ids import CATALOG_ID

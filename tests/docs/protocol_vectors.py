@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, Found, create_arguments, encode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, Found, create_arguments, encode_found
 from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import (

@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import (

@@ -12,7 +12,7 @@ from random import Random
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_key, encode_value

@@ -12,7 +12,7 @@ from typing import Final
 
 from quorate.bench.load.micro.names import name_in
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.ids import (

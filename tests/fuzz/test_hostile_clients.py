@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.records import Query, Read, Register, encode_query, encode_register

@@ -12,7 +12,7 @@ import trio
 import quorate
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.handles.handle import together
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
 from quorate.primitives.types.queue.machine import QueueMachine
 from quorate.primitives.wire.codec import decode_key, encode_key, encode_value, pack

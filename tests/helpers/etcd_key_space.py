@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.history import EVENT_OVERHEAD_BYTES, history_prefix, read_event
-from quorate.primitives.host.layout import table_prefix
+from quorate.primitives.host.partitions.history import EVENT_OVERHEAD_BYTES, history_prefix, read_event
+from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.replicated import versions as kv_versions
 from quorate.primitives.types.etcd import machine_leases as etcd_leases
 from quorate.primitives.types.etcd import machine_revisions as etcd_revisions

@@ -6,7 +6,7 @@ from typing import Any
 
 from quorate.bench.load.micro.names import name_in
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.wire.ids import CATALOG_ID, NodeId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import (

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.budget import WorkBudget
+from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import Register, decode_answer, encode_entry, encode_register

@@ -10,7 +10,7 @@ import trio
 from quorate.primitives.errors import Compacted, Deleted
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import PROGRESS, StreamEvent
-from quorate.primitives.host.history import EVENT_ID, Event, History, value_of
+from quorate.primitives.host.partitions.history import EVENT_ID, Event, History, value_of
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.position import NUMBER_BITS, WHOLE, Position, mark_of

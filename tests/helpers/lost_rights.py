@@ -3,7 +3,7 @@
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found
 from quorate.primitives.types.lock import machine as locks
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId
 from quorate.primitives.wire.records import Register, SessionOp, Type, encode_command, encode_register

@@ -13,9 +13,10 @@ from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applied, Applier, ApplierLimits
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, lookup_query
-from quorate.primitives.host.history import HistoryLimits
-from quorate.primitives.host.layout import (
+from quorate.primitives.host.moving.export import SlotExport
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, lookup_query
+from quorate.primitives.host.partitions.history import HistoryLimits
+from quorate.primitives.host.rows.layout import (
     GROUP_NAMES,
     HOST_ID,
     HostTable,
@@ -23,7 +24,6 @@ from quorate.primitives.host.layout import (
     table_prefix,
     timer_slot,
 )
-from quorate.primitives.host.moving.export import SlotExport
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import (

@@ -16,7 +16,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
-from quorate.router.session.leases import LeaseClock
+from quorate.router.session.leasing.leases import LeaseClock
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.router_model import ModelCluster, ModelConnection
 

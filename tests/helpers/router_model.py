@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.catalog import decode_found, lookup_id_query
+from quorate.primitives.host.partitions.catalog import decode_found, lookup_id_query
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_value

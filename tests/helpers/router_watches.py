@@ -9,7 +9,7 @@ from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.map.machine import Op
 from quorate.primitives.wire.codec import encode_key, encode_value
-from quorate.router.session.streams import SessionWatch
+from quorate.router.session.watching.streams import SessionWatch
 from tests.helpers.router_driver import Driver, counter
 from tests.helpers.router_model import ModelCluster
 

@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.types.counter.machine import NUMBER, CounterMachine
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.counter.machine import QueryOp as CounterQuery

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from quorate.primitives.host.layout import table_prefix
+from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.replicated import versions as kv_versions
 from quorate.primitives.types.etcd.handle import Etcd
 from quorate.primitives.types.etcd.wire import EtcdPut

@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import count
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.layout import HOST_ID, HostTable
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.host.rows.layout import HOST_ID, HostTable
 from quorate.primitives.host.two_phase.participant import TICK_MS
 from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, node_record
 from quorate.primitives.wire.codec import encode_key, encode_value

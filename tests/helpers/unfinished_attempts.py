@@ -6,9 +6,9 @@ from itertools import count
 
 from quorate import step
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.running_steps import begin, running_steps, waiting
-from quorate.primitives.handles.shares import divide
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.transactions.running_steps import begin, running_steps, waiting
+from quorate.primitives.transactions.shares import divide
 from quorate.primitives.wire.attempt_records import SLOTS_MAX
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.records import Type

@@ -7,7 +7,7 @@ from itertools import count
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import (

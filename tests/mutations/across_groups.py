@@ -1,8 +1,8 @@
 """Planted bugs in transactions across groups."""
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.two_phase.reservations import Owners, Reservations
 from quorate.primitives.wire.attempt_records import NodeOp

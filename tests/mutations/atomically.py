@@ -1,7 +1,7 @@
 """Planted bugs in ``client.atomically``."""
 
-from quorate.primitives.handles.atomic_reads import Entry, Range
-from quorate.primitives.handles.atomically import Transaction
+from quorate.primitives.transactions.atomic_reads import Entry, Range
+from quorate.primitives.transactions.atomically import Transaction
 from tests.mutations.registry import mutation
 
 RULE, SUITES = "transactions are strictly serializable", ("bank",)

@@ -6,17 +6,17 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.clients.deduplication import DeduplicationTable
 from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.context import WAITER, HostContext
-from quorate.primitives.host.deduplication import DeduplicationTable
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Answer, CommandBatch, encode_answer, encode_batch_answer
 from quorate.router.session.calls import Call
-from quorate.router.session.connections import Outgoing
 from quorate.router.session.core import SessionCore
-from quorate.router.session.groups import GroupSession
-from quorate.router.session.pipelines import Pipeline
-from quorate.router.session.routes import NodeLink
+from quorate.router.session.delivery.groups import GroupSession
+from quorate.router.session.delivery.pipelines import Pipeline
+from quorate.router.session.network.connections import Outgoing
+from quorate.router.session.network.routes import NodeLink
 from quorate.router.wire.frames import HEADER_BYTES, AnswerReader, encode_answers
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import BATCHES

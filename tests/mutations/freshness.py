@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.primitives.host.history import EVENT_ID
+from quorate.primitives.host.partitions.history import EVENT_ID
 from quorate.raftgroup.types import Index
-from quorate.router.session import watches as session_watches
-from quorate.router.session.connections import Outgoing
+from quorate.router.session.network.connections import Outgoing
 from quorate.router.session.reads import GroupReads
-from quorate.router.session.streams import WatchStream
+from quorate.router.session.watching import watches as session_watches
+from quorate.router.session.watching.streams import WatchStream
 from quorate.router.wire.watchframes import Watermark, WireEvent
 from quorate.shards.engine.watches import group_watches as streams
 from quorate.shards.replica.group.follower_reads import FollowerReads

@@ -7,8 +7,8 @@ from typing import Any
 from quorate.primitives.errors import Code
 from quorate.primitives.host import applier
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.deleting import Deleting
-from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.partitions.deleting import Deleting
+from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.timers import Timers
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.replicated import entries, sorted_entries

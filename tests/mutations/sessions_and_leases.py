@@ -6,12 +6,12 @@ from collections.abc import Iterable
 from typing import Any
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.clients.deduplication import DeduplicationTable
+from quorate.primitives.host.clients.sessions import Session, SessionTable
 from quorate.primitives.host.commands import Commands
-from quorate.primitives.host.deduplication import DeduplicationTable
-from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.wire.records import Command, Register, encode_answer
 from quorate.raftgroup.types import Index, Term
-from quorate.router.session.leases import LeaseClock
+from quorate.router.session.leasing.leases import LeaseClock
 from quorate.shards.replica.group import applying
 from quorate.shards.replica.group.follower_reads import FollowerReads
 from quorate.shards.replica.group.leases import LeaderLeases

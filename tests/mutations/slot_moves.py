@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.clients.deduplication import DeduplicationTable
+from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.commands import Commands
-from quorate.primitives.host.deduplication import DeduplicationTable
 from quorate.primitives.host.moving import moves
 from quorate.primitives.host.moving.export import ACTIVATION, SlotExport
 from quorate.primitives.host.moving.moves import Moves
-from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.wire.records import Command, Move, MoveState, decode_slots, encode_slots
-from quorate.router.session.cluster import ClusterUpdates
+from quorate.router.session.network.cluster import ClusterUpdates
 from quorate.shards.engine.jobs.outgoing_moves import OutgoingMove, Phase
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import MOVES, SESSIONS

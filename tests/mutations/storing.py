@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from quorate.bench.verify.world.disk import SimBatch
-from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.host.tables import BufferedTable
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
+from quorate.primitives.host.rows.tables import BufferedTable
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.raftgroup.types import Entry, Index, Membership, Term
 from quorate.shards.engine.snapshots.receiving import IncomingSnapshot

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.primitives.host.sessions import Session, SessionTable
+from quorate.primitives.host.clients.sessions import Session, SessionTable
 from quorate.router.session.calls import SessionContext
 from tests.mutations.registry import Patch, mutation
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.instances import Instance
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.replicated.machine import Result

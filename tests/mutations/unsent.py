@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from quorate.primitives.host.clients.deduplication import DeduplicationTable
 from quorate.primitives.host.commands import Commands
-from quorate.primitives.host.deduplication import DeduplicationTable
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.records import Command, CommandBatch, Unsent
 from quorate.shards.replica.group import intake

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from quorate.primitives.host.layout import TARGET
+from quorate.primitives.host.rows.layout import TARGET
 from quorate.primitives.types.counter import machine as counter
 from quorate.primitives.types.counter.handle import Counter
 from quorate.primitives.types.map.machine import MapMachine

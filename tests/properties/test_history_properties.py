@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
-from quorate.primitives.host.history import (
+from quorate.primitives.host.partitions.history import (
     AGE_SLACK_MS,
     EVENT_ID,
     SLACK_DIVISOR,
@@ -20,7 +20,7 @@ from quorate.primitives.host.history import (
     HistoryLimits,
     value_of,
 )
-from quorate.primitives.host.layout import HostTable, host_prefix, table_prefix
+from quorate.primitives.host.rows.layout import HostTable, host_prefix, table_prefix
 from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.records import Marker, encode_marker
 from tests.helpers.local_group import SLOT, small_group

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.history import AGE_SLACK_MS
-from quorate.primitives.host.layout import HostTable, host_prefix
+from quorate.primitives.host.partitions.history import AGE_SLACK_MS
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.replicated.entries import BOUND_BIT, HEADER
 from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import decode_value, encode_value

@@ -27,7 +27,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.router.ring import rebalance
 from quorate.router.session.calls import Call, CallKind, CallQueue
-from quorate.router.session.pipelines import Pipeline
+from quorate.router.session.delivery.pipelines import Pipeline
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.frames import (
     AnswerReader,

@@ -32,7 +32,7 @@ from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.types.work_queue.handle import Task
 from quorate.primitives.types.work_queue.machine import Op as TaskOp
 from quorate.primitives.wire.takeovers import SECRET_BYTES, make_session_id
-from quorate.router.session.takeover import GrantKey, Takeover
+from quorate.router.session.delivery.takeover import GrantKey, Takeover
 
 LOCKS: Final = ("lock 1", "lock 2", "lock 3")
 QUEUES: Final = ("tasks 1", "tasks 2")

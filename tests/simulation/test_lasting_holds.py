@@ -1,4 +1,4 @@
-"""What a session holds lasts as long as the session, and no longer: see ``router/session/pins.py``.
+"""What a session holds lasts as long as the session, and no longer: see ``router/session/leasing/pins.py``.
 
 Each holding has a client of its own, since one that keeps a lease would hide another's fault.
 """
@@ -18,7 +18,7 @@ from quorate.primitives.handles.steps import step
 from quorate.primitives.replicated.machine import Machine
 from quorate.primitives.types.machine.loading import register
 from quorate.primitives.wire.ids import SLOTS
-from quorate.router.session.former_moves import MOVED_KEPT_MAX
+from quorate.router.session.delivery.former_moves import MOVED_KEPT_MAX
 from quorate.router.slots import slot_of_name
 from tests.helpers.holdings import HOLDINGS, IDLE_S, result_of
 from tests.helpers.quiet_streams import TIMEOUT_S, Story

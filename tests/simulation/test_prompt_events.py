@@ -16,7 +16,7 @@ from quorate.bench.verify.streams.sockets import Shape
 from quorate.bench.verify.world.network import Weather
 from quorate.router.client.client import attach
 from quorate.router.links.link import SocketLink
-from quorate.router.session.held_answers import LEADER_MS
+from quorate.router.session.watching.held_answers import LEADER_MS
 from quorate.shards.engine.watches.group_watches import CONNECTIONS_A_MS
 from quorate.shards.frontends.etcd.wire.messages import decode
 from quorate.shards.replica.interfaces.settings import EngineSettings

@@ -13,7 +13,7 @@ from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.cluster import Cluster
 from quorate.bench.verify.world.network import Endpoint, Network
 from quorate.bench.verify.world.run import Setting, run_seed
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, NodeId, SlotId
 from quorate.primitives.wire.records import Query, Read, Type
 from quorate.raftgroup.types import Index

@@ -10,8 +10,8 @@ from quorate.bench.verify.workloads.transactions import TransactionWorkload
 from quorate.bench.verify.world.outcomes import judge, play, search
 from quorate.bench.verify.world.run import World
 from quorate.bench.verify.world.setting import Setting
-from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.commands import Commands
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.records import Command, Type
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant

@@ -96,7 +96,7 @@ PURE: Final[dict[str, frozenset[str]]] = {
 """Files that do no input or output, and what they may therefore not import. ``random`` may be named where
 only type checkers see it: sources of randomness are injected."""
 
-CLIENT_SIDE: Final = ("primitives/handles/*", "primitives/types/*/handle*.py")
+CLIENT_SIDE: Final = ("primitives/handles/*", "primitives/transactions/*", "primitives/types/*/handle*.py")
 REPLICATED: Final = (
     "primitives/replicated/*",
     "primitives/host/*",
@@ -105,6 +105,11 @@ REPLICATED: Final = (
 )
 SHARED: Final = ("primitives/wire/*", "primitives/types/*/wire.py", "primitives/types*/__init__.py")
 """The three sides of ``primitives``."""
+ABOVE: Final = {
+    "primitives/handles/": ("primitives/types/", "primitives/transactions/", "primitives/registry.py"),
+    "primitives/types/": ("primitives/transactions/",),
+}
+"""The parts of the client that each of these folders may not import."""
 LEGACY: Final = "primitives/types/machine/legacy/"
 """The code for users' state machines below feature level 16. Other folders import only its ``entry.py``."""
 
@@ -253,6 +258,16 @@ def crossings(tree: Mapping[str, str]) -> list[str]:
     return sorted(wrong)
 
 
+def upward_imports_of_handles(tree: Mapping[str, str]) -> list[str]:
+    """Imports by which the shared code of handles depends on a type, or handles depend on transactions."""
+    return [
+        f"{found.path}:{found.line}: imports {found.module}"
+        for found in imports(tree)
+        for folder, forbidden in ABOVE.items()
+        if found.path.startswith(folder) and (file_of(found.module, tree) or "").startswith(forbidden)
+    ]
+
+
 def circle(tree: Mapping[str, str]) -> list[str] | None:
     """Some circle of files that import one another, its first file repeated at the end; or None."""
     edges: dict[str, set[str]] = {path: set() for path in tree}
@@ -312,6 +327,16 @@ def test_replicated_code_imports_neither_handles_nor_anyio(project: dict[str, st
 def test_a_crossing_between_the_sides_is_found(path: str, source: str) -> None:
     others = ("primitives/types/a/handle.py", "primitives/handles/many.py", "primitives/replicated/line.py")
     assert len(crossings({**dict.fromkeys(others, ""), path: source})) == 1
+
+
+def test_handles_import_no_type_and_types_import_no_transactions(project: dict[str, str]) -> None:
+    assert upward_imports_of_handles(project) == []
+    planted = {
+        "primitives/handles/a.py": "import quorate.primitives.types.b.handle",
+        "primitives/types/b/handle.py": "import quorate.primitives.transactions.c",
+        "primitives/transactions/c.py": "import quorate.primitives.handles.a",
+    }
+    assert len(upward_imports_of_handles(planted)) == 2
 
 
 def test_the_code_of_old_levels_has_one_entry_point(project: dict[str, str]) -> None:
@@ -400,7 +425,7 @@ def test_a_stray_library_is_found() -> None:
         ("raftgroup/a.py", "from time import monotonic"),
         ("shards/engine/engine.py", "import logging"),
         ("shards/replica/group/group_driver.py", "import random"),
-        ("router/session/leases.py", "if TYPE_CHECKING:\n    pass\nelse:\n    import random"),
+        ("router/session/leasing/leases.py", "if TYPE_CHECKING:\n    pass\nelse:\n    import random"),
         ("primitives/a.py", "def f():\n    import socket"),
     ],
 )

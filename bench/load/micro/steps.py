@@ -15,7 +15,7 @@ from quorate.bench.load.micro.names import name_in
 from quorate.bench.verify.world.disk import Disk, SimStore
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.replicated.entries import HEADER as ENTRY_HEADER
 from quorate.primitives.types.counter import machine as counter_machine

@@ -19,7 +19,7 @@ from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, connect
 from quorate.router.client.trio_driver import dial_tcp
 from quorate.router.links.link import ByteLink
-from quorate.router.session.node_requests import listed
+from quorate.router.session.network.node_requests import listed
 from quorate.router.tls.certificates import Credentials, with_environment
 from quorate.router.tokens import find_token
 from quorate.router.wire.connection import encode_hello

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.host.layout import HOST_ID, PREFIX, HostTable
+from quorate.primitives.host.rows.layout import HOST_ID, PREFIX, HostTable
 from quorate.shards.engine.engine import Engine
 
 _TEMPORARY: Final = {

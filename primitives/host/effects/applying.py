@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.comparing import NEW_DIGEST
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.effects.due import REMIND_MS, TIMER_KEYS, DueCalls
 from quorate.primitives.host.effects.records import (
@@ -21,11 +20,12 @@ from quorate.primitives.host.effects.records import (
     next_stamp,
 )
 from quorate.primitives.host.execution import Execution
-from quorate.primitives.host.failing import Failing
-from quorate.primitives.host.instances import Instance, Instances
-from quorate.primitives.host.layout import HostTimer, target_of
+from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.rows.layout import HostTimer, target_of
+from quorate.primitives.host.rows.tables import HOST_WRITES_A_ROW, Tables
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.tables import HOST_WRITES_A_ROW, Tables
+from quorate.primitives.host.user_machines.comparing import NEW_DIGEST
+from quorate.primitives.host.user_machines.failing import Failing
 from quorate.primitives.replicated.machine import Result
 from quorate.primitives.wire.limits import ROWS_A_COMMAND_MAX
 from quorate.primitives.wire.records import U32, U64, Internal, encode_answer

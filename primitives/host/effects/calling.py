@@ -8,12 +8,12 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, InvariantViolation, MachineMissing
-from quorate.primitives.host.comparing import Comparing
 from quorate.primitives.host.effects.drafts import Draft
 from quorate.primitives.host.effects.due import TIMER_KEYS
 from quorate.primitives.host.effects.records import Action
 from quorate.primitives.host.execution import FAILED_TEXT, ROWS_TEXT
-from quorate.primitives.host.guarding import CallFailed, Guard
+from quorate.primitives.host.user_machines.comparing import Comparing
+from quorate.primitives.host.user_machines.guarding import CallFailed, Guard
 from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.records import U64

@@ -11,12 +11,12 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final, NoReturn
 
+from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.effects.applying import stamp_of
 from quorate.primitives.host.effects.due import SESSION_KEYS, TIMER_KEYS
 from quorate.primitives.host.effects.records import OWN_TABLE, TIMERS_KEY, Action, Payload
-from quorate.primitives.host.instances import Instance
-from quorate.primitives.host.sessions import SessionTable
-from quorate.primitives.host.tables import BufferedTable, Tables
+from quorate.primitives.host.partitions.instances import Instance
+from quorate.primitives.host.rows.tables import BufferedTable, Tables
 from quorate.primitives.replicated.machine import Context, Result, RowsExceeded, Table, TableView
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.records import U64

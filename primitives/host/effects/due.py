@@ -10,13 +10,13 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.host.comparing import is_inert
+from quorate.primitives.host.clients.deduplication import Target
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.effects.records import DUE_KEYS, KEYS_END, OWN_TABLE, PART_KEYS
-from quorate.primitives.host.instances import Instance, Instances
-from quorate.primitives.host.layout import OF_TARGET, HostTimer, target_of
-from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.rows.layout import OF_TARGET, HostTimer, target_of
+from quorate.primitives.host.rows.tables import Tables
+from quorate.primitives.host.user_machines.comparing import is_inert
 from quorate.primitives.wire.records import U32
 
 REMIND_MS: Final = 1000

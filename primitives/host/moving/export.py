@@ -19,9 +19,16 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.host.budget import ROWS_A_ROUND, WorkBudget
+from quorate.primitives.host.clients.sessions import (
+    ALIVE,
+    CLOSING,
+    ENDED,
+    NUMBERED,
+    SESSION_HEAD,
+    Session,
+    SessionTable,
+)
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.layout import HostTable, host_prefix, timer_slot
 from quorate.primitives.host.moving.staging import (
     DELETE,
     DROP,
@@ -31,18 +38,11 @@ from quorate.primitives.host.moving.staging import (
     encode_head,
     next_digest,
 )
-from quorate.primitives.host.ranges import RangeReader, under
-from quorate.primitives.host.sessions import (
-    ALIVE,
-    CLOSING,
-    ENDED,
-    NUMBERED,
-    SESSION_HEAD,
-    Session,
-    SessionTable,
-)
+from quorate.primitives.host.rows.budget import ROWS_A_ROUND, WorkBudget
+from quorate.primitives.host.rows.layout import HostTable, host_prefix, timer_slot
+from quorate.primitives.host.rows.ranges import RangeReader, under
+from quorate.primitives.host.rows.tables import Rows, Sink
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.tables import Rows, Sink
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U16, U64
 

@@ -3,7 +3,7 @@
 A session's *row* in a slot is its deduplication table there, with all that it holds and awaits. A slot brings
 these rows under inherited sessions, which expire unless they are renewed. The client names a row that it
 still needs by its *incarnation*, and the row passes to the client's own registration. Then one lease covers
-everything that the client has in the group. ``router/session/joins.py`` is the client's side.
+everything that the client has in the group. ``router/session/delivery/joins.py`` is the client's side.
 
 The trap: ACTIVATE must not pass the row by itself. The client may be ending its registration in the target at
 that moment, because it holds nothing there, and would release a lock that it still relies on
@@ -16,7 +16,7 @@ later row in the slot, the client chooses a higher one.
 from __future__ import annotations
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.sessions import Session, SessionTable
+from quorate.primitives.host.clients.sessions import Session, SessionTable
 from quorate.primitives.wire.records import Command
 
 

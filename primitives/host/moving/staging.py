@@ -12,7 +12,7 @@ from collections.abc import Container, Iterator
 from hashlib import blake2b
 from typing import Final
 
-from quorate.primitives.host.tables import ROW_OVERHEAD_BYTES, Sink
+from quorate.primitives.host.rows.tables import ROW_OVERHEAD_BYTES, Sink
 from quorate.primitives.wire.records import U32, BadRecord, decode_slots, encode_slots
 
 PUT: Final = 1

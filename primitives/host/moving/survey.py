@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from quorate.primitives.host.budget import WorkBudget
-from quorate.primitives.host.catalog import NAMES
-from quorate.primitives.host.layout import PREFIX, HostTable, host_prefix, table_prefix
-from quorate.primitives.host.ranges import RangeReader, under
-from quorate.primitives.host.tables import Rows
+from quorate.primitives.host.partitions.catalog import NAMES
+from quorate.primitives.host.rows.budget import WorkBudget
+from quorate.primitives.host.rows.layout import PREFIX, HostTable, host_prefix, table_prefix
+from quorate.primitives.host.rows.ranges import RangeReader, under
+from quorate.primitives.host.rows.tables import Rows
 from quorate.primitives.wire.ids import CATALOG_ID
 
 

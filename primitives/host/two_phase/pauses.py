@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.instances import Instances
-from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer
-from quorate.primitives.host.tables import BufferedTable
+from quorate.primitives.host.partitions.instances import Instances
+from quorate.primitives.host.rows.layout import HOST_TARGET, HostTable, HostTimer
+from quorate.primitives.host.rows.tables import BufferedTable
 from quorate.primitives.host.timers import Timers
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.ids import GROUP_SLOT

@@ -11,9 +11,9 @@ from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import LINEARIZABLE, Cancellable, LeaseState, ReadLevel, check_revision
 from quorate.primitives.handles.holding import Held
-from quorate.primitives.handles.lease_endings import wait_for_kv_lease
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.public import publish
+from quorate.primitives.types.etcd.handle_lease_endings import wait_for_kv_lease
 from quorate.primitives.types.kv.machine import Op, QueryOp
 from quorate.primitives.types.kv.machine_leases import WHOLE
 from quorate.primitives.wire.codec import Key, read_key

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.transactions import has_steps, steps_of
 from quorate.primitives.types.etcd.machine import EtcdMachine, Op
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import (
+from quorate.primitives.host.partitions.catalog import (
     CatalogOp,
     decode_found,
     decode_listed,

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import decode_name, name_query
+from quorate.primitives.host.partitions.catalog import decode_name, name_query
 from quorate.primitives.wire.ids import SLOTS, GroupId, PrimitiveId
 from quorate.primitives.wire.records import Read, decode_answer, encode_query
 from quorate.shards.engine.access.guard import Guard, Subject

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import decode_name, name_query
-from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.clients.deduplication import Target
+from quorate.primitives.host.partitions.catalog import decode_name, name_query
 from quorate.primitives.registry import names
 from quorate.primitives.wire.codec import decode_key
 from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision

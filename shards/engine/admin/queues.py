@@ -8,7 +8,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.host.deduplication import Target
+from quorate.primitives.host.clients.deduplication import Target
 from quorate.primitives.host.inspection import Inspection
 from quorate.primitives.types.log import machine as logs
 from quorate.primitives.types.queue import machine as queues

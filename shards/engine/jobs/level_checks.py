@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import lookup_id_query
+from quorate.primitives.host.partitions.catalog import lookup_id_query
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.raftgroup.types import Index

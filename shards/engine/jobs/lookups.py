@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import decode_found, lookup_id_query
+from quorate.primitives.host.partitions.catalog import decode_found, lookup_id_query
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Read, decode_answer, encode_query
 from quorate.router.shardmap import ShardMap

@@ -15,7 +15,7 @@ from quorate.primitives.errors import (
     SessionLost,
     Unavailable,
 )
-from quorate.primitives.host.takeovers import SUPERSEDED
+from quorate.primitives.host.clients.takeovers import SUPERSEDED
 from quorate.primitives.wire.codec import TYPE_ADVICE
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.messages import SCHEMA, encode

@@ -28,7 +28,7 @@ from quorate.primitives.types.election.handle import Term
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.takeovers import generation_of
 from quorate.router.client.client import Client
-from quorate.router.session.node_requests import unreachable
+from quorate.router.session.network.node_requests import unreachable
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
 from quorate.shards.frontends.api.messages import API_VERSION, encode

@@ -1,7 +1,7 @@
 """Tickets, from which another node rebuilds a program's grants when it takes the session over.
 
 A ticket is the program's input, and proves nothing. It only says which grant is meant. The grant counts if
-its group lists it for this session (``router/session/takeover.py``).
+its group lists it for this session (``router/session/delivery/takeover.py``).
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import SLOTS, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import PARTITIONS_MAX
 from quorate.router.client.client import Client
-from quorate.router.session.takeover import GrantKey, Takeover
+from quorate.router.session.delivery.takeover import GrantKey, Takeover
 
 _RETRY_S: Final = 0.1
 _Number = Annotated[int, msgspec.Meta(ge=0)]

@@ -17,7 +17,7 @@ from typing import Final
 import trio
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SlotId
 from quorate.primitives.wire.records import Query, Read, Type, encode_query
 from quorate.shards.replica.system.timing import Timing

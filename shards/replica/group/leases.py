@@ -2,8 +2,8 @@
 
 A session holds its locks until the group applies an EXPIRE record for it. The leader proposes that record
 when it has had no keepalive for the session's timeout. The client keeps its own count
-(``router/session/leases.py``). Neither keepalives nor deadlines are logged, and no clocks are compared. Yet
-the holder's deadline always comes before another client can get the lock, by three rules:
+(``router/session/leasing/leases.py``). Neither keepalives nor deadlines are logged, and no clocks are
+compared. Yet the holder's deadline always comes before another client can get the lock, by three rules:
 
 1. The client counts from when it *sent* the last confirmed keepalive, and takes 2 % off for clock drift. The
    leader counts from when that keepalive *arrived*, which is later.

@@ -7,9 +7,9 @@ from collections import defaultdict
 from contextlib import contextmanager
 
 from quorate.primitives.errors import ERRORS, Code, QuorateError
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.host.history import read_event
-from quorate.primitives.host.layout import TARGET
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.history import read_event
+from quorate.primitives.host.rows.layout import TARGET
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_value, read_key, read_value
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId

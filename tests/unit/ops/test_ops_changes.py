@@ -21,7 +21,7 @@ from quorate.ops.commands.cluster import group, member, waits
 from quorate.ops.nodes.hosts import Address, parse_address
 from quorate.primitives.errors import Code, OutcomeUnknown, ProtocolError, Unavailable
 from quorate.router.client.client import Client
-from quorate.router.session.node_requests import REFUSED_MAX, NodeRequests
+from quorate.router.session.network.node_requests import REFUSED_MAX, NodeRequests
 from quorate.router.session.settings import SessionSettings
 from quorate.router.wire.frames import HEADER_BYTES, decode_control
 

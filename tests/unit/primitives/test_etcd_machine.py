@@ -10,9 +10,9 @@ import pytest
 
 from quorate.bench.verify.checker.models.etcd import Space
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.history import history_prefix
-from quorate.primitives.host.layout import table_prefix
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.partitions.history import history_prefix
+from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.replicated import versions as kv_versions
 from quorate.primitives.replicated.versions import RANGE_REMOVED
 from quorate.primitives.types.etcd import machine_revisions as etcd_revisions

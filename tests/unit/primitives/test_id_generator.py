@@ -7,8 +7,8 @@ import trio
 
 from quorate.primitives.errors import Code, Unavailable
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.registry import machines
 from quorate.primitives.types.id_generator import machine as id_generator_machine
 from quorate.primitives.types.id_generator.handle import IdGenerator

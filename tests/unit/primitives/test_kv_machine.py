@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.history import AGE_SLACK_MS
-from quorate.primitives.host.layout import HostTable, host_prefix
+from quorate.primitives.host.partitions.history import AGE_SLACK_MS
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.types.kv.machine import HEAD, KvMachine, Op, QueryOp, Step
 from quorate.primitives.wire.codec import decode_value, encode_key, encode_value
 from quorate.primitives.wire.limits import HISTORY_AGE_MS

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.layout import HostTable, host_prefix
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.replicated.entries import HEADER, SLICE_ROWS
 from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_value

@@ -11,7 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.primitives.errors import Code, ConfigMismatch, Deleted, TooLarge
-from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.replicated import sorted_entries
 from quorate.primitives.replicated.sorted_entries import NUMBER_MAX, numbered
 from quorate.primitives.types.map.machine import Flag, Op

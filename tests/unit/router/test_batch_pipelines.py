@@ -13,7 +13,7 @@ from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
 from quorate.primitives.wire.records import Type
 from quorate.router.session.calls import Call, CallKind
-from quorate.router.session.pipelines import BATCH_BYTES_MAX, Pipeline
+from quorate.router.session.delivery.pipelines import BATCH_BYTES_MAX, Pipeline
 
 WINDOW = 512
 PRIMITIVE, OTHER = (PrimitiveId(SlotId(7), Revision(revision)) for revision in (9, 10))

@@ -12,7 +12,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.primitives.errors import Code, Overloaded, ProtocolError, Unavailable
-from quorate.primitives.host.catalog import Listed, encode_listed
+from quorate.primitives.host.partitions.catalog import Listed, encode_listed
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import Revision, SlotId
 from quorate.primitives.wire.records import Answer

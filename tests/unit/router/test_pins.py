@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.types.machine import machine
 from quorate.primitives.types.map.machine import MapMachine, Op
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.records import Answer, Type
 from quorate.router.session.calls import Call, CallKind
-from quorate.router.session.pins import pins_lease
+from quorate.router.session.leasing.pins import pins_lease
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from quorate.primitives.errors import Code, Overloaded, hinted_ms, with_hint
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import SessionContext, error_of
-from quorate.router.session.registrations import Pace
+from quorate.router.session.delivery.registrations import Pace
 from quorate.router.session.settings import SessionSettings
 
 

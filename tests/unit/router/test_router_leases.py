@@ -12,9 +12,9 @@ from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.wire.ids import GroupId
-from quorate.router.session.keepalives import Keepalives
-from quorate.router.session.leases import LeaseClock
-from quorate.router.session.registrations import RegistrationState
+from quorate.router.session.delivery.registrations import RegistrationState
+from quorate.router.session.leasing.keepalives import Keepalives
+from quorate.router.session.leasing.leases import LeaseClock
 from quorate.router.session.settings import SessionSettings
 from quorate.router.wire.connection import MOVES, Capabilities
 from quorate.router.wire.frames import HEADER_BYTES, VERSION, decode_control

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code, PermissionDenied, ProtocolError, QuotaExceeded
-from quorate.primitives.host.catalog import CatalogOp, Found, encode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, Found, encode_found
 from quorate.primitives.types.counter.machine import Op
 from quorate.primitives.wire.records import Kind, Type, decode_command, decode_query, encode_answer
 from tests.helpers.router_driver import MAP, Driver, counter, number

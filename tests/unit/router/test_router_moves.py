@@ -22,9 +22,9 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.primitives.wire.records import Command
 from quorate.router.session.calls import Call
-from quorate.router.session.connections import REFRESH_MS
-from quorate.router.session.former_moves import MOVED_KEPT_MAX
-from quorate.router.session.leases import SlotLease
+from quorate.router.session.delivery.former_moves import MOVED_KEPT_MAX
+from quorate.router.session.leasing.leases import SlotLease
+from quorate.router.session.network.connections import REFRESH_MS
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES
 from tests.helpers.moving_model import Cell, MovingCluster

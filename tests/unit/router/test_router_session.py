@@ -29,7 +29,7 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId
 from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
 from quorate.router.client.holds import ATTENDED_A_SLOT_MAX
-from quorate.router.session.registrations import RegistrationState
+from quorate.router.session.delivery.registrations import RegistrationState
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import Capabilities, Negotiated, Welcome, encode_welcome

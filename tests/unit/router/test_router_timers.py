@@ -7,7 +7,7 @@ import pytest
 
 from quorate.primitives.handles.handle import SEQUENTIAL
 from quorate.primitives.types.counter.machine import Op, QueryOp
-from quorate.router.session.connections import REFRESH_MS
+from quorate.router.session.network.connections import REFRESH_MS
 from quorate.router.session.reads import PATIENCE_MS
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.router_driver import Driver, counter, number

@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
+from quorate.primitives.types.etcd.handle_lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
 from quorate.primitives.types.etcd.handle_reading import read_lease_keys, read_leases
 from quorate.primitives.types.etcd.machine import Op, QueryOp
 from quorate.primitives.types.etcd.machine_leases import TTL_S_MAX

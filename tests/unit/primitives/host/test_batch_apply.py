@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.layout import HostTable, host_prefix
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.types.counter.machine import CounterMachine
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.counter.machine import QueryOp as CounterQuery

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.layout import HOST_TARGET
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.rows.layout import HOST_TARGET
 from quorate.primitives.levels import LEVEL_OF_FULL_DURATIONS
 from quorate.primitives.types.log.machine import SLACK_DIVISOR
 from quorate.primitives.wire.transaction_records import decode_outcomes

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.layout import HostTable, host_prefix
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_ENTRIES
 from quorate.primitives.registry import machines
 from quorate.primitives.types.map.handle import Map

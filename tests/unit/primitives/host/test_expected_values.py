@@ -11,7 +11,7 @@ from cbor2 import dumps
 
 from quorate.bench.load.micro.steps import GROUP, SESSION_ID, SLOT, SingleNode
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.types.list.handle import List
 from quorate.primitives.types.list.machine import Op, QueryOp
 from quorate.primitives.types.map import machine as mapops

@@ -8,10 +8,10 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.draining import CHECK_MS, TIMEOUTS_WAITED
-from quorate.primitives.host.idling import NAMES_A_SLICE
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.partitions.draining import CHECK_MS, TIMEOUTS_WAITED
+from quorate.primitives.host.partitions.idling import NAMES_A_SLICE
 from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.types.election import machine as election_machine
 from quorate.primitives.types.lock import machine as lock_machine

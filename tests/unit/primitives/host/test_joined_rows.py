@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.lock.machine import Op as LockOp

@@ -8,8 +8,13 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
-from quorate.primitives.host.history import EVENT_ID, EVENT_OVERHEAD_BYTES, history_prefix, read_event
-from quorate.primitives.host.layout import HOST_TARGET, TARGET, HostTable, host_prefix
+from quorate.primitives.host.partitions.history import (
+    EVENT_ID,
+    EVENT_OVERHEAD_BYTES,
+    history_prefix,
+    read_event,
+)
+from quorate.primitives.host.rows.layout import HOST_TARGET, TARGET, HostTable, host_prefix
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U64

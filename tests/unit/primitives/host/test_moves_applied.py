@@ -6,8 +6,8 @@ import pytest
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.layout import HostTable, host_prefix
 from quorate.primitives.host.moving.moves import FROZEN
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId

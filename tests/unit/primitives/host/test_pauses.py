@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, node_record
 from tests.helpers.local_group import EPOCH
 from tests.helpers.two_phase_stage import Stage

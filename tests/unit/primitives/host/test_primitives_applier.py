@@ -9,7 +9,7 @@ import pytest
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import INCARNATION_SHIFT, Applier, ApplierLimits
-from quorate.primitives.host.layout import INTERNAL_ID, HostTable, host_prefix
+from quorate.primitives.host.rows.layout import INTERNAL_ID, HostTable, host_prefix
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import (

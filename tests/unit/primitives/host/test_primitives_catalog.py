@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, Found, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, Found, create_arguments, decode_found
 from quorate.primitives.registry import TYPES, handle, machines, names
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, SlotId
 from quorate.primitives.wire.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.deduplication import DeduplicationTable, Target, decode_dedup
+from quorate.primitives.host.clients.deduplication import DeduplicationTable, Target, decode_dedup
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import encode_answer
 from tests.helpers.local_group import MemoryRows

@@ -5,9 +5,14 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import DELETING_WAITERS_MAX, CatalogOp, decode_found, decode_listed
-from quorate.primitives.host.deleting import RETRY_MS
-from quorate.primitives.host.layout import HOST_ID, TARGET, HostTable, host_prefix
+from quorate.primitives.host.partitions.catalog import (
+    DELETING_WAITERS_MAX,
+    CatalogOp,
+    decode_found,
+    decode_listed,
+)
+from quorate.primitives.host.partitions.deleting import RETRY_MS
+from quorate.primitives.host.rows.layout import HOST_ID, TARGET, HostTable, host_prefix
 from quorate.primitives.types.counter.handle import Counter
 from quorate.primitives.types.election.handle import Election
 from quorate.primitives.types.lock.handle import Lock

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applied, ApplierLimits
-from quorate.primitives.host.history import HistoryLimits
+from quorate.primitives.host.partitions.history import HistoryLimits
 from quorate.primitives.registry import machines
 from quorate.primitives.types.counter.machine import CounterMachine, QueryOp
 from quorate.primitives.types.counter.machine import Op as CounterOp

@@ -8,8 +8,8 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
-from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS
+from quorate.primitives.host.clients.sessions import ENDED_COUNT_KEPT_MS
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.wire.ids import GROUP_SLOT, PrimitiveId
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
 from quorate.primitives.wire.records import Answer, Expire, Register, encode_expire, encode_register

@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from sortedcontainers import SortedDict
 
-from quorate.primitives.host.history import HISTORY_LIMITS, Histories, History
-from quorate.primitives.host.layout import after, table_prefix
-from quorate.primitives.host.tables import Tables
+from quorate.primitives.host.partitions.history import HISTORY_LIMITS, Histories, History
+from quorate.primitives.host.rows.layout import after, table_prefix
+from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.replicated.machine import RowsExceeded
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from tests.helpers.local_group import MemoryRows

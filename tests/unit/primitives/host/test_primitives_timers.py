@@ -10,7 +10,7 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.firing import ROWS_A_FIRE_MAX
-from quorate.primitives.host.history import AGE_SLACK_MS, TRIM_EVENTS, HistoryLimits
+from quorate.primitives.host.partitions.history import AGE_SLACK_MS, TRIM_EVENTS, HistoryLimits
 from quorate.primitives.replicated.machine import Context
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.records import Fire, encode_fire

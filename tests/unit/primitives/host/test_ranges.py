@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
-from quorate.primitives.host.budget import WorkBudget
-from quorate.primitives.host.ranges import RangeReader, under
+from quorate.primitives.host.rows.budget import WorkBudget
+from quorate.primitives.host.rows.ranges import RangeReader, under
 from tests.helpers.local_group import MemoryRows
 
 

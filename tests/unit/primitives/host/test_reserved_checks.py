@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from tests.helpers.two_phase_stage import ONE, OTHER, K, Stage
 
 

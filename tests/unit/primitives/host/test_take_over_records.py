@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host import takeovers
-from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS
+from quorate.primitives.host.clients import takeovers
+from quorate.primitives.host.clients.sessions import ENDED_COUNT_KEPT_MS
 from quorate.primitives.levels import LEVEL_OF_TAKEOVERS
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX
 from quorate.primitives.wire.records import (

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
-from quorate.primitives.host.tables import FIRE_BYTES
+from quorate.primitives.host.rows.tables import FIRE_BYTES
 from quorate.primitives.levels import LEVEL_OF_BUDGETS
 from quorate.primitives.types.map.machine import MapMachine, Op
 from quorate.primitives.wire.codec import encode_key

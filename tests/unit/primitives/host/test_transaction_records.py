@@ -7,10 +7,10 @@ import random
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments
-from quorate.primitives.host.layout import HostTable
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.host.rows.layout import HostTable
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Answer, BadRecord, Type
 from quorate.primitives.wire.transaction_records import (

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.wire.attempt_records import NodeOp, attempt_id
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.comparing import CHECK_MS, REMIND_MS, differences
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.user_machines.comparing import CHECK_MS, REMIND_MS, differences
 from quorate.primitives.types.machine.machine import MachineMachine
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Type

@@ -16,8 +16,8 @@ import pytest
 
 import quorate
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.comparing import CHECK_MS
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.user_machines.comparing import CHECK_MS
 from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
 from quorate.primitives.replicated.interruption import shielded
 from quorate.primitives.types.machine.loading import register

@@ -9,7 +9,7 @@ import re
 import pytest
 
 import quorate
-from quorate.primitives.host.guarding import LOG_AGAIN_MS
+from quorate.primitives.host.user_machines.guarding import LOG_AGAIN_MS
 from quorate.primitives.types.machine.legacy import steps as machine_steps
 from quorate.primitives.types.machine.legacy.loading import load_copy
 from quorate.primitives.types.machine.legacy.rewriting import counting

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.primitives.errors import Code, MachineMissing
-from quorate.primitives.host.catalog import CatalogOp, create_arguments
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.levels import LEVEL_OF_SEALS
 from quorate.primitives.types.machine.machine import MachineMachine, Op
 from quorate.primitives.wire.codec import encode_value

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, lookup_query
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, lookup_query
 from quorate.primitives.types.counter.machine import CounterMachine
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, NodeId
 from quorate.primitives.wire.records import Command, Register, Type, encode_command, encode_register

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.bench.verify.world.disk import Disk, SimStore
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import lookup_query
+from quorate.primitives.host.partitions.catalog import lookup_query
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId, SlotId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.router.shardmap import NodeInfo

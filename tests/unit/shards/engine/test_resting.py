@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import lookup_id_query
+from quorate.primitives.host.partitions.catalog import lookup_id_query
 from quorate.primitives.wire.ids import NodeId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.raftgroup.types import Config, Index, Message, MessageKind

@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, decode_listed
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listed
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.codec import decode_value

@@ -10,7 +10,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found
 from quorate.primitives.types.map import machine as mapops
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import Type, decode_answer, encode_command

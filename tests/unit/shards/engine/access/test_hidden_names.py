@@ -7,7 +7,7 @@ from typing import Any, Final
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, decode_listed
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listed
 from quorate.primitives.host.requests import NAMES
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId
 from quorate.primitives.wire.records import Answer, Query, Read, Type, encode_query

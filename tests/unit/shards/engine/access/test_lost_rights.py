@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.types.queue import machine as queues
 from quorate.primitives.wire.codec import encode_value, pack
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, decode_found, lookup_query
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found, lookup_query
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.map.machine import MapMachine

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.budget import WorkBudget
+from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import (

@@ -12,9 +12,9 @@ import trio.testing
 
 from quorate.bench.verify.world.disk import SimStore
 from quorate.primitives.errors import Code
-from quorate.primitives.host.budget import BYTES_A_ROUND, ROWS_A_ROUND, SEEKS_A_ROUND
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.tables import FIRE_BYTES, FIRE_ROWS, FIRE_SEEKS
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.rows.budget import BYTES_A_ROUND, ROWS_A_ROUND, SEEKS_A_ROUND
+from quorate.primitives.host.rows.tables import FIRE_BYTES, FIRE_ROWS, FIRE_SEEKS
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.counter.machine import CounterMachine
 from quorate.primitives.types.map.machine import MapMachine, Op

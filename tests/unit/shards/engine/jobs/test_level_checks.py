@@ -9,10 +9,10 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.budget import WorkBudget
-from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import level_of_record
+from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.registry import machines
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.lock.machine import Op as LockOp

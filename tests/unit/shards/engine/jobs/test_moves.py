@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp, decode_listed
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listed
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.types.map.machine import Op as MapOp

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import combinations
 from unittest.mock import Mock
 
-from quorate.primitives.host.layout import HostTable, host_prefix
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.wire.ids import SLOTS
 from quorate.shards.node.offline.recovering import instances, rows_under
 from tests.helpers.local_group import MemoryRows

@@ -15,7 +15,7 @@ import quorate
 from quorate.ops.backups import restoring, saving
 from quorate.ops.backups.old_locks import OldLocks
 from quorate.ops.commands.cluster.recover import recover
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.attempt_records import PAUSE_MS_MAX
 from quorate.router.session.calls import Call
 from quorate.router.session.dispatcher import Dispatcher

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.two_phase.participant import DEADLINE_MS
 from quorate.primitives.wire.attempt_records import attempt_id
 from quorate.primitives.wire.codec import encode_key, encode_value

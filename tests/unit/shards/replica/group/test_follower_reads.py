@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.ids import CATALOG_ID, NodeId, SlotId
 from quorate.primitives.wire.records import Query, Read, Type, decode_answer, encode_query, is_follower_read
 from quorate.raftgroup.types import Index, Role

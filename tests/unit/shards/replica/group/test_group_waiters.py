@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.budget import WorkBudget
+from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import decode_answer, encode_answer, encode_entry, encode_register
 from quorate.raftgroup.types import Entry, EntryKind, Index, Term

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.budget import WorkBudget
-from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.replicated.lease_grace import FINDING_MS, GRACE_MS_MAX, GRACES_MAX
 from quorate.primitives.types.etcd import machine as etcd_machine

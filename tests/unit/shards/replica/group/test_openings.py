@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import Found, encode_found
+from quorate.primitives.host.partitions.catalog import Found, encode_found
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.ids import NodeId, PrimitiveId, Revision, SlotId

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.registry import machines
 from quorate.primitives.replicated import entries

@@ -29,7 +29,7 @@ from quorate.bench.load.micro.steps import FakeNode
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.client.client import attach
-from quorate.router.session.connections import TRACES_A_FRAME_MAX
+from quorate.router.session.network.connections import TRACES_A_FRAME_MAX
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.interfaces.effects import Effects

@@ -1,0 +1,120 @@
+"""Removes unused locks, read-write locks and elections. Programs often create one for each order or job, so
+they would otherwise pile up.
+
+A timer marks each of them ``LOOK_MS`` after its creation. The next use removes the mark, and arms that timer
+again. So a busy lock costs two timers in that time, and nothing for each grant. If the primitive is idle when
+it is marked, another timer removes it ``Machine.IDLE_MS`` later, unless a use disarms that timer before.
+
+The next write creates the name again. Tokens are revisions, so they still grow. Watches are not replicated:
+a node that serves one reports that as a use (see ``shards/engine/watches/node_watches.py``).
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from quorate.primitives.host.execution import Execution
+from quorate.primitives.host.partitions.catalog import CatalogMachine, decode_listed_row
+from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.rows.layout import (
+    HOST_TARGET,
+    OF_TARGET,
+    TARGET,
+    HostTimer,
+    Mark,
+    drop_payload,
+    target_of,
+)
+from quorate.primitives.host.rows.tables import Tables
+from quorate.primitives.host.slots import Slots
+from quorate.primitives.wire.ids import CATALOG_ID
+
+NAMES_A_SLICE: Final = 200
+
+_LOOK: Final = 0
+_REMOVE: Final = 1
+
+
+class Idling:
+    """Handles the timers that automatically remove a group's unused locks and elections, which would
+    otherwise pile up."""
+
+    __slots__ = ("_execution", "_instances", "_slots", "_tables")
+
+    def __init__(self, execution: Execution, instances: Instances, tables: Tables, slots: Slots) -> None:
+        self._execution: Final = execution
+        self._instances: Final = instances
+        self._tables: Final = tables
+        self._slots: Final = slots
+
+    def timer(self, payload: bytes) -> None:
+        """Handles a due timer: checks whether a primitive is idle and marks it, or removes a primitive that
+        has not been used since it was marked as idle."""
+        _, step, target = OF_TARGET.unpack(payload)
+        instance = self._instances.find(target_of(target))
+        if instance is None:
+            return
+        mark = self._execution.context.mark_of(instance)
+        if step == _LOOK:
+            if mark is None:
+                self._look(instance)
+        elif mark is not None and mark[0] == Mark.IDLE:
+            self._remove(instance)
+
+    def _look(self, instance: Instance) -> None:
+        context, machine = self._execution.context, instance.machine
+        context.begin(instance, 0, 0)
+        self._tables.begin_query()
+        is_held, is_awaited = machine.keeper(context) is not None, machine.is_awaited(context)
+        self._tables.begin()
+        if is_held:
+            context.set_mark(instance, bytes((Mark.HELD,)))
+        elif is_awaited:
+            context.look_later(instance.target)
+        else:
+            payload = OF_TARGET.pack(HostTimer.IDLE, _REMOVE, instance.target)
+            handle = context.timers.arm(context.log_time_ms + machine.IDLE_MS, HOST_TARGET, payload)
+            context.set_mark(instance, bytes((Mark.IDLE,)) + handle)
+
+    def _remove(self, instance: Instance) -> None:
+        """Removes an idle primitive and its name. Unlike a deletion, this emits no event, and need not search
+        for waiting calls."""
+        context = self._execution.context
+        slot, primitive, _ = instance.key
+        catalog = self._instances.find((slot, CATALOG_ID, 0))
+        if catalog is None or not isinstance(catalog.machine, CatalogMachine):
+            return
+        context.begin(catalog, 0, 0)
+        catalog.machine.forget(context, primitive.revision)
+        context.set_mark(instance, None)
+        self._instances.close(instance.key)
+        if instance.machine.HAS_IDLE_ROWS:
+            context.timers.arm(context.log_time_ms, HOST_TARGET, drop_payload(instance.target))
+
+    def begin_survey(self) -> None:
+        """Starts a scan of the group's existing primitives, to give each lock and election the timer that
+        checks whether it is unused and can be removed. This runs once, when an upgrade reaches the feature
+        level that introduced these timers."""
+        context = self._execution.context
+        self._tables.begin()
+        if next(context.group_names().scan(), None) is not None:
+            self._slots.timers.arm(context.group_time_ms, HOST_TARGET, bytes((HostTimer.SURVEY,)))
+
+    def survey(self, start: bytes) -> None:
+        """Scans the next batch of the group's primitives, from the name ``start`` on. Gives each lock and
+        election a timer that checks whether it is unused and can be removed. It does no harm if a primitive
+        already has such a timer."""
+        context = self._execution.context
+        names = list(islice(context.group_names().scan(start), NAMES_A_SLICE))
+        following = b""
+        for name, row in names:
+            slot, revision, type, partitions = decode_listed_row(row)
+            machine = self._instances.machine(type)
+            if machine is not None and machine.IDLE_MS and not partitions and slot in self._slots.epochs:
+                self._tables.begin()
+                context.enter(self._slots.moved.get(slot))
+                context.look_later(TARGET.pack(slot, slot, revision, 0))
+            following = name + b"\0"
+        if len(names) == NAMES_A_SLICE:
+            self._slots.timers.arm(context.group_time_ms, HOST_TARGET, bytes((HostTimer.SURVEY,)) + following)

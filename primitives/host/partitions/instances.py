@@ -1,0 +1,224 @@
+"""The partitions that a group has, each an instance of its type's state machine."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from typing import Final
+
+from quorate.primitives.host.clients.deduplication import Target
+from quorate.primitives.host.partitions.history import History
+from quorate.primitives.host.rows.layout import INTERNAL_ID, TARGET, HostTable, host_prefix, table_prefix
+from quorate.primitives.host.rows.tables import BufferedTable, Tables
+from quorate.primitives.host.slots import MovedSlot
+from quorate.primitives.replicated.machine import Machine
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
+from quorate.primitives.wire.records import Type
+
+_INSTANCE_BYTES: Final = 460
+"""The memory of an instance with its key, without its tables and its configuration."""
+_SLOT_ENTRY_BYTES: Final = 60
+"""The approximate memory of one key in the cache of the host's per-slot tables."""
+
+
+class Instance:
+    """A partition of a primitive, with its state machine and tables."""
+
+    __slots__ = (
+        "_digests",
+        "_numbered",
+        "_tables",
+        "config",
+        "history",
+        "is_compared",
+        "key",
+        "machine",
+        "moved",
+        "target",
+        "type",
+    )
+
+    def __init__(
+        self,
+        tables: Tables,
+        key: Target,
+        machine: Machine,
+        type: int,
+        config: bytes,
+        moved: MovedSlot | None,
+        digests: BufferedTable | None = None,
+    ) -> None:
+        self._tables: Final = tables
+        self._numbered: Final[list[BufferedTable | None]] = []
+        """The partition's tables by number; None for a table that was not used yet."""
+        self.key: Final = key
+        """Slot, primitive and partition."""
+        self.machine: Final = machine
+        self.is_compared: Final = digests is not None
+        """Whether a user wrote the state machine, so that its replicas are checked for divergence; see
+        ``comparing.py``."""
+        self._digests: Final = digests
+        self.type: Final = type
+        self.config: Final = config
+        slot, primitive, partition = key
+        self.target: Final = TARGET.pack(slot, primitive[0], primitive[1], partition)
+        self.history: History | None = None
+        """The partition's stored watch events, or None if the state machine has not accessed them yet."""
+        self.moved: Final = moved
+        """The state of the partition's slot if the slot came from another group, otherwise None."""
+
+    @property
+    def digest(self) -> bytes | None:
+        """The row with the digest by which replicas of a user's state machine are compared (see
+        ``comparing.py``), or None if there is no such row."""
+        return None if self._digests is None else self._digests.get(self.target)
+
+    def set_digest(self, row: bytes) -> None:
+        """Stores the row with the running hash by which the replicas of a user's state machine are checked
+        for divergence. Does nothing for built-in types."""
+        if self._digests is not None:
+            self._digests.put(self.target, row)
+
+    def drop_digest(self) -> None:
+        """Removes the row with the running hash by which the replicas of a user's state machine are checked
+        for divergence. Does nothing for built-in types."""
+        if self._digests is not None:
+            self._digests.delete(self.target)
+
+    def table(self, number: int) -> BufferedTable:
+        """Returns one of the key-value tables in which the partition's state machine keeps its data. Raises
+        ``struct.error`` unless ``number`` is from 0 to 255."""
+        numbered = self._numbered
+        if 0 <= number < len(numbered):
+            table = numbered[number]
+            if table is not None:
+                return table
+        slot, primitive, partition = self.key
+        table = self._tables.table(table_prefix(slot, primitive, partition, number))
+        numbered += [None] * (number + 1 - len(numbered))
+        numbered[number] = table
+        return table
+
+
+class Instances:
+    """The partitions of primitives (instances) in a group. Each is described by a row in its slot, and the
+    recently used partitions are cached in memory."""
+
+    __slots__ = ("_found", "_last", "_machines", "_moved", "_slots", "_tables", "has_compared")
+
+    def __init__(
+        self, tables: Tables, machines: Mapping[int, Machine], moved: Mapping[int, MovedSlot]
+    ) -> None:
+        self._moved: Final = moved
+        self._tables: Final = tables
+        self._machines: Final = machines
+        self._found: dict[Target, Instance] = {}
+        self._last: Instance | None = None
+        """The instance that :meth:`find` returned last. Consecutive commands mostly go to the same
+        instance."""
+        self._slots: dict[tuple[int, int], BufferedTable] = {}
+        self.has_compared = False
+        """Whether an instance of a user's state machine has been loaded or created since the group was
+        opened."""
+
+    def slot_table(self, slot: int, table: int) -> BufferedTable:
+        """Returns one of a slot's bookkeeping tables, which belong to no primitive. ``table`` is a number
+        from ``HostTable``."""
+        buffered = self._slots.get((slot, table))
+        if buffered is None:
+            buffered = self._tables.host_table(host_prefix(slot, table))
+            self._slots[slot, table] = buffered
+            self._tables.count_object(_SLOT_ENTRY_BYTES)
+        return buffered
+
+    def machine(self, type: int) -> Machine | None:
+        """Returns the state machine of a type, or None for an unknown type."""
+        return self._machines.get(type)
+
+    def find(self, key: Target) -> Instance | None:
+        """Returns the partition whose ``key`` is (slot, primitive id, partition number), or None if the group
+        does not have it. Catalogs, and the state machine for the cluster's own metadata, exist without being
+        created."""
+        last = self._last
+        if last is not None:
+            last_key = last.key
+            if last_key[1] is key[1] and last_key[0] == key[0] and last_key[2] == key[2]:
+                return last
+        instance = self._found.get(key)
+        if instance is None:
+            instance = self._load(key)
+            if instance is None:
+                return None
+            self._found[key] = instance
+            self._tables.count_object(_INSTANCE_BYTES + len(instance.config))
+        self._last = instance
+        return instance
+
+    def _load(self, key: Target) -> Instance | None:
+        slot, primitive, partition = key
+        if primitive == CATALOG_ID:
+            type, config = Type.CATALOG, b""
+            if partition:
+                return None
+        elif primitive == INTERNAL_ID:
+            type, config = Type.SYSTEM, b""
+            if partition or slot != GROUP_SLOT:
+                return None
+        else:
+            row = self.slot_table(slot, HostTable.INSTANCE).get(_row_key(primitive, partition))
+            if row is None:
+                return None
+            type, config = row[0], row[1:]
+        machine = self._machines.get(type)
+        return None if machine is None else self.make(key, machine, type, config)
+
+    def make(self, key: Target, machine: Machine, type: int, config: bytes) -> Instance:
+        """Creates the in-memory object for the partition ``key``, without storing a row."""
+        digests = None
+        if machine.IS_COMPARED:
+            self.has_compared = True
+            digests = self.slot_table(key[0], HostTable.DIGEST)
+        moved = self._moved.get(key[0])
+        return Instance(self._tables, key, machine, type, config, moved=moved, digests=digests)
+
+    def open(self, key: Target, machine: Machine, config: bytes) -> Instance:
+        """Creates and returns the partition ``key``, which must not exist yet. The creation is undone if the
+        current command fails."""
+        slot, primitive, partition = key
+        row = bytes((machine.TYPE,)) + config
+        self.slot_table(slot, HostTable.INSTANCE).put(_row_key(primitive, partition), row)
+        return self.make(key, machine, machine.TYPE, config)
+
+    def close(self, key: Target) -> None:
+        """Removes the partition ``key``. The rows of its tables are removed later, in bounded steps. The
+        removal is undone if the current command fails."""
+        slot, primitive, partition = key
+        self.slot_table(slot, HostTable.INSTANCE).delete(_row_key(primitive, partition))
+        instance = self._found.pop(key, None)
+        if instance is not None:
+            instance.drop_digest()
+        self._last = None
+
+    def forget_slots(self, slots: Container[int]) -> None:
+        """Drops everything of these slots from memory. Call it after a flush."""
+        for key in [key for key in self._found if key[0] in slots]:
+            del self._found[key]
+        for at in [at for at in self._slots if at[0] in slots]:
+            del self._slots[at]
+        self._last = None
+
+    def forget(self) -> None:
+        """Drops all cached partition objects, and the slots' cached bookkeeping tables, from memory. Call it
+        after a flush."""
+        self._found.clear()
+        self._slots.clear()
+        self._last = None
+
+
+def instance_key(slot: int, primitive: PrimitiveId, partition: int) -> bytes:
+    """Returns the key of the row that describes a partition. The first byte of that row is the primitive's
+    type."""
+    return host_prefix(slot, HostTable.INSTANCE) + _row_key(primitive, partition)
+
+
+def _row_key(primitive: PrimitiveId, partition: int) -> bytes:
+    return primitive.to_bytes() + partition.to_bytes(2, "big")

@@ -1,0 +1,6 @@
+"""The rows of a group. Start with ``tables.py``: ordered rows, with buffered writes in front of the store.
+
+- ``layout.py``: the key of each kind of row
+- ``ranges.py``: reads many ranges of keys in slices
+- ``budget.py``: how much work a background job may do in one slice
+"""

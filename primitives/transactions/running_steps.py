@@ -1,0 +1,554 @@
+"""The steps of a transaction at the client: runs each method up to its request, and later to its end.
+
+This is all of a transaction that does not wait, so it is compiled. ``transaction.py`` has the rest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping, Sequence
+from functools import partial
+from types import CoroutineType
+from typing import Any, Final, TypeVar
+
+from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeUnknown, QuorateError, TooLarge
+from quorate.primitives.handles.gathering import Gathering, Request
+from quorate.primitives.handles.handle import ClientPort, awaited
+from quorate.primitives.handles.holding import Fence
+from quorate.primitives.handles.reference import Reference, Resolved
+from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, is_condition, to_step
+from quorate.primitives.handles.watch import StreamEvent
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.transactions.late_reads import LateReads, confirm_absence, known, too_large
+from quorate.primitives.types.map.machine import MapMachine, QueryOp
+from quorate.primitives.types.sorted_map.machine import SortedMapMachine
+from quorate.primitives.wire.records import Answer, Type
+from quorate.primitives.wire.together import shown_name, split_name
+from quorate.primitives.wire.transaction_records import (
+    CALLS_MAX,
+    FAILURE,
+    OF_NAME,
+    RUNS_A_CLASS,
+    Part,
+    Partition,
+    PartKind,
+    decode_outcomes,
+    encode_parts,
+    is_changed_by,
+    obstacle,
+)
+
+T = TypeVar("T")
+
+_NO_OPTIONS: Final[Mapping[str, Any]] = {}
+_OR_ACROSS: Final = "Or pass across_groups=True or --across-groups"
+
+
+class Pause:
+    """Returns from a step's method to the transaction, to wait for an answer."""
+
+    __slots__ = ("outside",)
+
+    def __init__(self, outside: Callable[[], Awaitable[Any]] | None = None) -> None:
+        self.outside: Final = outside
+        """A call that goes to the cluster by itself; None: the answer comes with the transaction's."""
+
+    def __await__(self) -> Generator[Pause, Any, Any]:
+        return (yield self)
+
+
+_FOR_ALL: Final = Pause()
+
+
+class RunningStep:
+    """A step whose method has begun. Implements ``gathering.GatheredStep``."""
+
+    __slots__ = (
+        "_arguments",
+        "_coroutine",
+        "_failure",
+        "_gathering",
+        "_given",
+        "_has_asked",
+        "_index",
+        "_method",
+        "_options",
+        "_parent",
+        "_port",
+        "answers",
+        "asked",
+        "branches",
+        "correction",
+        "error",
+        "expected",
+        "found",
+        "has_more",
+        "is_absent",
+        "is_across",
+        "is_overtaken",
+        "key",
+        "late",
+        "matters",
+        "part",
+        "place",
+        "ref",
+        "result",
+        "revision",
+    )
+
+    def __init__(self, port: ClientPort, gathering: Gathering, index: int, given: Any) -> None:
+        """``given``: a step, or the tuple for one. Raises TypeError or ValueError."""
+        self._port: Final = port
+        self._gathering: Final = gathering
+        self._index: Final = index
+        self._given: Final = given
+        owner = getattr(given[0], "__self__", None) if type(given) is tuple and given else None
+        self._options = _NO_OPTIONS
+        if owner is not None and callable(given[0]):
+            self._method, self._arguments = given[0], given[1:]
+        else:
+            step = to_step(given)
+            owner, self._method, self._arguments = step.owner, step.method, step.arguments
+            self._options = step.options
+        theirs = getattr(getattr(owner, "_port", None), "gathering", None)
+        if not isinstance(theirs, Gathering):
+            raise self.refusal("it is no method of a handle, a task or a grant, in the style of this client")
+        if theirs is not gathering:
+            raise self.refusal("it belongs to another client")
+        ref = getattr(owner, "_ref", None)
+        if ref is None:
+            raise self.refusal("it concerns several locks: give a step for each")
+        self.ref: Final[Reference] = ref
+        if OPERATIONS[self.ref.type].has_class:
+            raise self.refusal(RUNS_A_CLASS)
+        self._coroutine: Coroutine[Any, Any, Any] | None = None
+        self._failure: Exception | None = None
+        """Why the transaction has not taken effect, once that is known."""
+        self.asked: Pause | None = None
+        """The request that the method waits for; None before it has begun, and when it has ended."""
+        self.part: Part | None = None
+        """Its call in the transaction."""
+        self.key: bytes | None = None
+        """The key that chooses the partition of its call, if that has one."""
+        self.is_absent = False
+        """Whether it reads a primitive that is missing. Its call then only checks that."""
+        self._has_asked = False
+        self.is_across = False
+        """Whether its transaction may span groups."""
+        self.branches: list[RunningStep] | None = None
+        """If it uses several partitions: a step for each, which the transaction sends in its place."""
+        self.place: tuple[int, int] | None = None
+        """Of a branch: its partition, and how many the primitive has."""
+        self.correction: Callable[[bytes | None], Awaitable[Request | None]] | None = None
+        self._parent: RunningStep | None = None
+        """Of a branch that has not ended: its step."""
+        self.expected: tuple[tuple[int, list[Any]], ...] = ()
+        """The queries that follow its call in the transaction, each an operation with its arguments."""
+        self.answers: tuple[Answer, ...] = ()
+        """Their answers."""
+        self.has_more = False
+        """Whether it has announced queries for which the transaction has no room."""
+        self.found: Resolved | None = None
+        """The primitive that its call was sent to."""
+        self.revision = 0
+        """The transaction's revision in its slot."""
+        self.late: LateReads | None = None
+        """The pages that it or its branches have read after the transaction."""
+        self.matters: Callable[[StreamEvent], bool] | None = None
+        self.is_overtaken = False
+        """Whether it is a read of a primitive that a later step changes."""
+        self.result: Any = None
+        self.error: Exception | None = None
+
+    @property
+    def _step(self) -> Step[Any]:
+        return to_step(self._given)
+
+    # --- For the method -------------------------------------------------------------------------------
+
+    def command(
+        self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool, *, key: bytes | None
+    ) -> Awaitable[Answer]:
+        if self.is_absent:
+            raise InvariantViolation(f"{self._step} counts as a read, but sends a command")
+        if self.part is not None:
+            raise self._failure or RuntimeError(f"{self._step} needs a second command, which was not sent")
+        return self._join(op, PartKind.GRANT if grants else PartKind.COMMAND, args, body, key)
+
+    def query(
+        self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
+    ) -> Awaitable[Any]:
+        if self.is_absent:
+            self.key, self._has_asked = key, True
+            return known(None)
+        part, found = self.part, self.found
+        if part is None:
+            return self._join(op, PartKind.QUERY, args, body, key)
+        if part.kind != PartKind.QUERY or found is None:  # A key space completes its results at a revision.
+            return self.outside(partial(self._port.query, ref, op, args, body, key=key))
+        if self.answers and (op, args) in self.expected:
+            return known(self.answers[self.expected.index((op, args))])
+        whole = self._parent or self
+        if whole.late is None:
+            whole.late = LateReads(self._port, ref.fixed(found), part.op, str(self._step))
+        number = 0 if self.place is None else self.place[0]
+        if key is not None:
+            number = self._port._locate(found, key)[1]
+        return self.outside(
+            partial(whole.late.query, op, args, body, number, self.revision, self.is_overtaken)
+        )
+
+    @property
+    def may_branch(self) -> bool:
+        is_whole = self.place is None and self.branches is None and not self.is_absent
+        return self.is_across and bool(self.ref.spread) and self.part is None and is_whole
+
+    def branch(
+        self, keys: Sequence[bytes] | None, call: Callable[[int, list[int]], Awaitable[T]]
+    ) -> Awaitable[list[T]]:
+        found = self.ref.last
+        if found is None:
+            raise InvariantViolation("a step branches before its name is resolved")
+        positions: dict[int, list[int]] = {number: [] for number in range(found.spread) if keys is None}
+        for at, key in enumerate(keys or ()):
+            positions.setdefault(self._port._locate(found, key)[1], []).append(at)
+        self.branches = []
+        for number, own in positions.items():
+            branch = RunningStep(self._port, self._gathering, self._index, self._given)
+            branch._method, branch._arguments = awaited, (call, number, own)
+            branch._options, branch.place = _NO_OPTIONS, (number, found.spread)
+            branch._parent, branch.is_across = self, True
+            self.branches.append(branch)
+        return _FOR_ALL
+
+    def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+        if self._failure is not None:
+            raise self._failure
+        return Pause(call)
+
+    def correct_with(self, correction: Callable[[bytes | None], Awaitable[Request | None]]) -> None:
+        self.correction = correction
+
+    def expect(self, op: int, args: list[Any]) -> None:
+        self.expected = (*self.expected, (op, args))
+
+    def depend_on(self, matters: Callable[[StreamEvent], bool]) -> None:
+        self.matters = matters
+
+    def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
+        return None if self.late is None else self.outside(partial(self.late.former_values, keys))
+
+    def refusal(self, reason: str) -> Exception:
+        return ValueError(f"{self._step} cannot be a step of a transaction: {reason}")
+
+    def unmet(self) -> NotApplied:
+        return ConditionFailed(self._stopped("did not meet its condition"), self._index)
+
+    def _stopped(self, how: str) -> str:
+        """The message for a transaction that this step has stopped."""
+        return f"step {self._index + 1}, {self._step}, {how}; no step took effect"
+
+    def _join(self, op: int, kind: int, args: list[Any], body: bytes, key: bytes | None) -> Pause:
+        if self.branches is not None:
+            raise self._failure or RuntimeError(f"{self._step} needs a second request, which was not sent")
+        self.key = key
+        self.part = tuple.__new__(Part, (0, self.ref.type, op, kind, args, body, None))
+        return _FOR_ALL
+
+    def _require_absence(self) -> Awaitable[Any]:
+        if not self._has_asked:
+            return known(None)
+        ref, self.expected = self.ref, ()
+        args = [ref.namespace, ref.name, ref.type]
+        self.part = Part(OF_NAME, Type.CATALOG, CatalogOp.IS_ABSENT, PartKind.QUERY, args, b"")
+        return _FOR_ALL
+
+    # --- For the transaction --------------------------------------------------------------------------
+
+    @property
+    def is_spread(self) -> bool:
+        """Whether its primitive has partitions, or would get some."""
+        ref = self.ref
+        return ref.partitions != 0 if ref.spread is None else bool(ref.spread)
+
+    @property
+    def is_read(self) -> bool:
+        """Whether it changes nothing, and so can begin again."""
+        return self._step._is_read and not self.is_check
+
+    def renew(self) -> RunningStep:
+        """Gives a read up, and returns one that has not begun."""
+        self.give_up()
+        made = RunningStep(self._port, self._gathering, self._index, self._given)
+        made._arguments, made._options, made.is_across = self._arguments, self._options, self.is_across
+        return made
+
+    @property
+    def is_check(self) -> bool:
+        """Whether it checks a grant."""
+        step = self._step
+        return isinstance(step.owner, Fence) and step.method.__name__ == "check"
+
+    @property
+    def outside_call(self) -> Callable[[], Awaitable[Any]] | None:
+        """The call that the method waits for, if that is no part of the transaction."""
+        return None if self.asked is None else self.asked.outside
+
+    def begin(self) -> None:
+        """Runs the method until it asks for something, or ends. Does nothing the second time."""
+        if self._coroutine is None:
+            if any(isinstance(one, Iterator) for one in (*self._arguments, *self._options.values())):
+                self._keep_items()
+            method, arguments = self._method, self._arguments
+            coroutine = method(*arguments, **self._options) if self._options else method(*arguments)
+            if type(coroutine) is not CoroutineType:
+                raise self.refusal("it returns no single answer of the cluster")
+            if self.is_absent:
+                coroutine = confirm_absence(
+                    coroutine, self._require_absence, is_condition=is_condition(method)
+                )
+            self._coroutine = coroutine
+            self.go_on(None)
+
+    def _keep_items(self) -> None:
+        """Turns a read's iterators into lists, for :meth:`renew`."""
+        if self.is_read:
+            self._arguments = tuple([_listed(one) for one in self._arguments])
+            self._options = {name: _listed(one) for name, one in self._options.items()}
+
+    def go_on(self, answer: Any, error: Exception | None = None) -> None:
+        """Runs the method until it asks for something, or ends."""
+        coroutine, gathering = self._coroutine, self._gathering
+        if coroutine is None:
+            raise InvariantViolation("a step goes on before it has begun")
+        self.asked, gathering.step = None, self
+        try:
+            asked = coroutine.send(answer) if error is None else coroutine.throw(error)
+            if not isinstance(asked, Pause):
+                coroutine.close()
+                raise self.refusal("it waits for something else than its answer")
+            self.asked = asked
+        except StopIteration as end:
+            self.result = end.value
+        except Exception as raised:
+            self.error = raised
+        finally:
+            gathering.step = None
+
+    def merge(self) -> None:
+        """Lets the method go on with the results of its branches, if it has any."""
+        if self.branches is not None:
+            for ended in self.branches:
+                ended._parent = None  # Leaves no cycle to the garbage collector.
+            errors = [branch.error for branch in self.branches if branch.error is not None]
+            self.go_on([branch.result for branch in self.branches], errors[0] if errors else None)
+
+    def fail(self, answer: Answer) -> NotApplied:
+        """Lets the method finish with the answer that has stopped the transaction. Returns the error."""
+        failure = self._failure = self.unmet()
+        if answer.code == Code.CONDITION:
+            self.go_on(answer)
+        else:
+            text = answer.result.decode(errors="replace") or f"refused with code {answer.code}"
+            self.go_on(None, ERRORS.get(answer.code, QuorateError)(text))
+        if self.error is not None and self.error is not failure:
+            failure = NotApplied(self._stopped(f"failed: {self.error}"), self._index)
+            failure.__cause__ = self.error
+        return failure
+
+    def give_up(self) -> None:
+        """Ends the method as if its request had no answer. So a grant that it releases counts as held."""
+        self._failure = OutcomeUnknown("the transaction has ended without an answer to this step")
+        for branch in self.branches or ():
+            branch.give_up()
+        while self.asked is not None:
+            self.go_on(None, self._failure)
+
+
+def _listed(argument: Any) -> Any:
+    return list(argument) if isinstance(argument, Iterator) else argument
+
+
+def running_steps(port: ClientPort, given: Sequence[Any], across_groups: bool) -> list[RunningStep]:
+    """Raises TypeError, ValueError or TooLarge unless the steps can be one transaction."""
+    if len(given) > CALLS_MAX:
+        raise TooLarge(f"a transaction of {len(given)} steps; at most {CALLS_MAX} are allowed")
+    gathering = port.gathering
+    steps = [RunningStep(port, gathering, index, one) for index, one in enumerate(given)]
+    for running in steps:
+        running.is_across = across_groups
+    for running in steps[1:]:
+        if across_groups and running.ref.namespace != steps[0].ref.namespace:
+            raise running.refusal(
+                f"its namespace is {running.ref.namespace!r}, and that of step 1 is "
+                f"{steps[0].ref.namespace!r}: make a transaction for each"
+            )
+        if not across_groups and _place(running.ref) != _place(steps[0].ref):
+            raise running.refusal(
+                f"it is not co-located with {shown_name(steps[0].ref.name)}: open both by "
+                f"client.together(key) or with --together KEY, with the same key and namespace. {_OR_ACROSS}"
+            )
+    return steps
+
+
+def _place(ref: Reference) -> tuple[str, str | None, str]:
+    """Equal for primitives that have the same slot in every cluster."""
+    key, name = split_name(ref.name)
+    return ref.namespace, key, name if key is None else ""
+
+
+def are_resolved(steps: list[RunningStep]) -> bool:
+    """Whether all primitives are known to exist."""
+    return all(running.ref.primitive is not None for running in steps)
+
+
+def begin(steps: list[RunningStep]) -> RunningStep | None:
+    """Runs the methods up to their requests, one after the other. Returns one that must read something first;
+    call it again after that. Raises a method's error, and NotApplied if one says no without a request."""
+    for running in steps:
+        running.begin()
+        if running.outside_call is not None:
+            return running
+        if running.error is not None:
+            raise running.error
+        if running.asked is None and running.result is False:
+            raise running.unmet()
+        if running.branches is not None and (reading := begin(running.branches)) is not None:
+            return reading
+    return None
+
+
+def _common_key(steps: list[RunningStep]) -> bytes | None:
+    """The key of all steps if their primitive has partitions, else None. Raises ValueError if they have no
+    common key. Two keys are refused even in one partition, since another cluster would hash them apart."""
+    if not any(running.is_spread for running in steps):
+        return None
+    for running in steps:
+        if running.key is None or running.key != steps[0].key:
+            raise running.refusal(
+                "its keys are spread over partitions in several groups, so each step must name the same "
+                "single key. For more, open it by client.together(key), or with pinned=True; on the command "
+                f"line, use --together KEY. {_OR_ACROSS}"
+            )
+    return steps[0].key
+
+
+def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, bool] | None:
+    """The transaction of the steps that wait: its slot, its body, and whether it grants something. None if a
+    primitive has to be looked up or created first."""
+    parts: list[Part] = []
+    first, key = steps[0].ref.last, _common_key(steps)
+    partition: Partition | None = None
+    if steps[0].is_absent:
+        slot = port._slot_of_name(steps[0].ref)
+        if key is not None and not all(running.is_absent for running in steps):
+            return None
+    elif first is None:
+        return None
+    elif key is None:
+        slot = first.primitive.slot
+    elif any(running.is_absent or running.ref.primitive != first.primitive for running in steps):
+        return None  # One of the handles remembers a deleted primitive.
+    else:
+        slot, number = port._locate(first, key)
+        partition = Partition(first.primitive.slot, number)
+    for running in steps:
+        primitive, asked = running.ref.primitive, running.part
+        if asked is None:
+            raise InvariantViolation("a step waits without a request")
+        if running.is_absent:
+            parts.append(asked)
+            continue
+        if primitive is None:
+            return None
+        part = tuple.__new__(Part, (primitive.revision, *asked[1:-1], partition))
+        reason = obstacle(OPERATIONS[part.type], part, parts)
+        if reason:
+            raise running.refusal(reason)
+        parts.append(part)
+    body, grants = encoded(steps, parts)
+    return slot, body, grants
+
+
+def encoded(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
+    """The body with the calls of one slot's steps, and whether it grants something."""
+    calls: list[Part] = []
+    for at, running in enumerate(steps):
+        part, running.found = parts[at], running.ref.last
+        running.is_overtaken = part.kind == PartKind.QUERY and is_changed_by(part, parts[at + 1 :])
+        if running.is_overtaken and running.has_more:
+            raise too_large(str(running._step), "a later step changes what it reads")
+        calls.append(part)
+        for op, args in running.expected:
+            calls.append(Part(part.created, part.type, op, PartKind.QUERY, args, b"", part.partition))
+    if len(calls) > CALLS_MAX:
+        raise TooLarge(f"the steps need {len(calls)} calls in one slot; at most {CALLS_MAX} are allowed")
+    return encode_parts(calls), any(part.kind == PartKind.GRANT for part in parts)
+
+
+def postpone_expected(steps: list[RunningStep]) -> bool:
+    """Makes a transaction smaller: its announced queries will follow it. Returns False if it has none."""
+    expecting = [running for running in steps if running.expected and not running.has_more]
+    for running in expecting:
+        running.expected, running.has_more = (), True
+    if any(one.is_across and (one.is_spread or _place(one.ref) != _place(steps[0].ref)) for one in steps):
+        for running in {(one.ref.name, one.place): one for one in expecting}.values():
+            if running.ref.type in (MapMachine.TYPE, SortedMapMachine.TYPE):
+                # This reserves all keys. Otherwise the postponed ones could change while other slots commit.
+                running.expect(QueryOp.SIZE, [])
+    return bool(expecting)
+
+
+def failure_of(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
+    """The index of the step that has stopped a slot's transaction, and its code."""
+    call, code = FAILURE.unpack_from(answer.result)
+    return [at for at, running in enumerate(steps) for _ in range(1 + len(running.expected))][call], code
+
+
+def is_deleted(answer: Answer) -> bool:
+    """Whether a slot's transaction has failed because a primitive was deleted meanwhile."""
+    return (answer.result[1] if answer.code == Code.CONDITION else answer.code) == Code.UNKNOWN_PRIMITIVE
+
+
+def is_created(steps: list[RunningStep], answer: Answer) -> bool:
+    """Whether it has failed because a primitive was created that a step had found missing."""
+    if answer.code != Code.CONDITION:
+        return False
+    at, code = failure_of(steps, answer)
+    return code == Code.CONDITION and steps[at].is_absent
+
+
+def finish(steps: list[RunningStep], answer: Answer) -> None:
+    """Gives each method its answer, without waiting in between: a grant must reach its caller."""
+    if answer.code != Code.OK:
+        at, code = failure_of(steps, answer)
+        raise steps[at].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
+    outcomes = decode_outcomes(answer.result)
+    answers: list[Answer] = [
+        tuple.__new__(Answer, (one.code, answer.revision, one.result)) for one in outcomes
+    ]
+    if len(answers) != sum(1 + len(running.expected) for running in steps):
+        raise InvariantViolation(f"{len(answers)} answers to {len(steps)} steps")
+    at = 0
+    for running in steps:
+        end, running.revision = at + 1 + len(running.expected), answer.revision
+        if running.expected:
+            running.answers = tuple(answers[at + 1 : end])
+        running.go_on(answers[at])
+        at = end
+
+
+def waiting(steps: list[RunningStep]) -> list[RunningStep]:
+    """The steps whose methods have not ended, with branches in the place of their steps."""
+    found: list[RunningStep] = []
+    for running in steps:
+        if running.branches is not None:
+            found += waiting(running.branches)
+        elif running.asked is not None:
+            found.append(running)
+    return found
+
+
+def results(steps: list[RunningStep]) -> tuple[Any, ...]:
+    """The results or errors of the methods."""
+    return tuple([running.result if running.error is None else running.error for running in steps])

@@ -1,0 +1,322 @@
+"""Slots that have moved to a group, and why a command takes effect once when its slot moves.
+
+The client's *row* in a slot is its deduplication table there, with all that it holds (``registrations.py``).
+Rows move together with the slot's data, and only one group serves a slot at a time
+(``primitives/host/moving/moves.py``). So the target knows each command that the source has applied. The
+client only has to find its row again, and keep its sequences:
+
+1. A new shard map shows a higher epoch for the slot. Its pipeline comes here, and sends no commands. In the
+   target, the row has a lease that nothing renews. The client trusts that lease for as long as the source had
+   confirmed (``LeaseClock.successor``).
+2. The client registers with the target, or renews its lease there.
+3. It sends a JOIN, which names the row by its *incarnation*. The row passes to the client's registration
+   (``primitives/host/moving/joining.py``).
+4. That registration takes the pipeline, and repeats the unanswered commands with the same sequences.
+
+For example, the source applies sequence 7 and freezes the slot. The answer is lost, and 8 comes too late. The
+client repeats both after the JOIN. The target returns the stored answer of 7, and applies 8. A delayed copy
+of either names the old epoch, so every group refuses it (``primitives/host/commands.py``).
+
+The trap is a JOIN that finds no row. The target begins an empty one and answers OK, since it cannot tell
+whether the row has expired or never existed. Only the client can: while its lease for the slot holds, the
+row cannot have expired. So a missing row never existed, and no command was applied. Hence an OK counts only
+within that lease. Once that is over, the holds are lost, and unanswered commands fail with ``SessionLost``
+instead of being repeated.
+
+An idle slot sends no JOIN, and its row expires. If the client uses the slot later, a JOIN with a higher
+incarnation begins a new row, so that the new sequence 1 is not taken for a repetition. None of this affects
+the client's other slots. ``tests/models/moved_lease.py`` shows that each rule for the lease is needed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GroupId, SlotId
+from quorate.primitives.wire.records import Answer, SessionOp, Type
+from quorate.router.session.calls import Call, CallKind, SessionContext, client_closed
+from quorate.router.session.delivery.pipelines import Pipeline
+from quorate.router.session.delivery.registrations import MOVING_MS, Registration, end_request
+from quorate.router.session.delivery.slot_commands import Pace, SlotCommands
+from quorate.router.session.leasing.leases import LeaseClock
+from quorate.router.session.network.connections import Outgoing
+
+
+class _Join:
+    """The state of one JOIN: the request that asks a moved slot's new group to attach the client's
+    deduplication table and grants in that slot to the client's registration with that group."""
+
+    __slots__ = ("clock", "number", "request")
+
+    def __init__(self, clock: LeaseClock | None) -> None:
+        self.clock: Final = clock
+        """The lease of the state that came with the slot; None if the JOIN is to start a new deduplication
+        table."""
+        self.number = 0
+        """The session number in the last JOIN that was sent; 0 before the first. That registration may
+        already own the client's state in the slot."""
+        self.request: Call | None = None
+        """The last JOIN, or the END_SESSION of a client that closes."""
+
+
+class Joins(SlotCommands):
+    """Holds back the client's commands for slots that have moved to this group. For each slot in use it sends
+    a JOIN request, which attaches the client's deduplication table and grants in the slot to ``own``, the
+    client's registration with the group. That registration then takes the commands over.
+
+    The slots in ``active`` have a request to send.
+    """
+
+    __slots__ = ("_is_closing", "_joins", "_own", "check_ms")
+
+    def __init__(self, group: GroupId, context: SessionContext, pace: Pace, own: Registration) -> None:
+        super().__init__(group, context, pace)
+        self._own: Final = own
+        self._joins: Final[dict[int, _Join]] = {}
+        self._is_closing = False
+        self.check_ms = 0
+        """When :meth:`check` must run next. It matters only while slots wait for a JOIN."""
+
+    def clock(self, slot: int) -> LeaseClock | None:
+        return self._joins[slot].clock or self._own.lease
+
+    def _is_used(self, slot: int) -> bool:
+        join = self._joins[slot]
+        held = join.clock is not None and join.clock.is_in_use
+        return held or join.number != 0 or join.request is not None or not self.pipelines[slot].is_idle
+
+    @property
+    def is_in_use(self) -> bool:
+        """Whether the client has unfinished requests or grants in any slot that has moved to this group and
+        is not yet covered by its registration here."""
+        return any(self._is_used(slot) for slot in self._joins)
+
+    @property
+    def is_owed_answer(self) -> bool:
+        return any(
+            join.request is not None and join.request.link is not None for join in self._joins.values()
+        )
+
+    def lease_state(self, now_ms: int) -> str:
+        """Returns ``suspended`` if the client holds a grant in a slot that has just moved here, and the
+        confirmation of that slot's lease is overdue. Otherwise returns ``connected``."""
+        for join in self._joins.values():
+            if join.clock is not None and join.clock.is_in_use and join.clock.suspends_ms() <= now_ms:
+                return LeaseState.SUSPENDED
+        return LeaseState.CONNECTED
+
+    # --- Coming and going ---------------------------------------------------------------------------
+
+    def arrived(self, now_ms: int, pipeline: Pipeline, previous: LeaseClock) -> None:
+        """Takes over the command queue of a slot that has moved to this group, and keeps its sequence
+        numbers. ``previous`` is the slot's lease as the source group last confirmed it."""
+        clock = previous.successor(self.group)
+        if pipeline.lease is not None:
+            pipeline.lease.follow(clock)
+        pipeline.forget_requests()
+        for call in pipeline.calls():
+            call.group, call.request = self.group, 0  # An answer that is held back counts no more.
+        self._put(pipeline, clock)
+        self._own.keepalive_ms = self.check_ms = now_ms  # The JOIN may have to wait for a newer confirmation.
+
+    def _begin(self, pipeline: Pipeline, number: int = 0) -> None:
+        """Queues a JOIN request that makes the group start an empty deduplication table for the client in a
+        moved slot. Gives ``pipeline``, the slot's command queue, a new id (incarnation) for that table.
+        ``number`` is the session number under which an earlier JOIN for the slot was sent, or 0."""
+        pipeline.incarnation = self._context.next_incarnation()
+        self._put(pipeline, None, number)
+
+    def _put(self, pipeline: Pipeline, clock: LeaseClock | None, number: int = 0) -> None:
+        join = self._joins[pipeline.slot] = _Join(clock)
+        join.number = number
+        self.pipelines[pipeline.slot] = pipeline
+        self.rewind_pipeline(pipeline)
+
+    def _pop(self, slot: int) -> Pipeline:
+        self.hold_back(slot)
+        request = self._joins.pop(slot).request
+        if request is not None:
+            request.forget_request()
+        return self.pipelines.pop(slot)
+
+    def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
+        join = self._joins[slot]
+        # The slot moves again before a JOIN was answered. Its lease keeps the deadline that it came with.
+        if join.clock is not None and not self._is_orphan(join):
+            return self._pop(slot), join.clock
+        return self._drop(slot), None
+
+    def _drop(self, slot: int) -> Pipeline:
+        """Gives up the client's grants in a moved slot, and fails the commands that were sent there and not
+        answered. Returns a new command queue with the remaining commands, which need new sequence numbers."""
+        clock, pipeline = self._joins[slot].clock, self._pop(slot)
+        if clock is not None:
+            clock.lose()
+            if clock.is_in_use or pipeline.is_busy:
+                self._context.lost.append(clock)
+        return self._end_pipeline(pipeline)
+
+    def _lose(self, slot: int) -> None:
+        """Gives up the client's grants and unanswered commands in a moved slot.
+
+        The client may already have asked the new group to attach these grants to its current registration,
+        whose keepalives would then keep them alive forever. In that case, or if unsent commands wait, this
+        queues a request (JOIN) that discards the old grants and starts an empty deduplication table.
+        """
+        number = self._joins[slot].number
+        pipeline = self._drop(slot)
+        if self._own.uses(number):
+            self._begin(pipeline, number)
+        elif len(pipeline.waiting):
+            self._begin(pipeline)
+
+    def lose_all(self) -> list[Call]:
+        """Gives up the client's grants and sent commands in all slots that have moved to this group and
+        are not yet covered by its registration here, because the session ends. Returns the commands that
+        were still waiting, to be sent under the next registration."""
+        return [call for slot in list(self._joins) for call in self._drop(slot).waiting.drain()]
+
+    def leave(self) -> bool:
+        """Asks the group to release the client's grants in the slots that have moved here and are not yet
+        covered by its registration, because the client closes. Ending the registration would not release
+        them. Returns True once all these requests are answered."""
+        self._is_closing = True
+        for slot, join in list(self._joins.items()):
+            if join.request is not None and join.request.kind == CallKind.END_SESSION:
+                continue
+            is_needed, pipeline = join.clock is not None and self._is_used(slot), self._pop(slot)
+            if join.clock is not None:
+                join.clock.lose()
+            for call in self._end_pipeline(pipeline, client_closed).waiting.drain():
+                self._context.finish(call, None, client_closed())
+            # Ending the client's registration would not free this row, unless it has joined already.
+            if is_needed:
+                self._put(Pipeline(slot), None)
+                self._joins[slot].request = end_request(self._context, self.group, pipeline.incarnation, slot)
+                self.active[slot] = self.pipelines[slot]
+        return not self._joins
+
+    # --- Time ---------------------------------------------------------------------------------------
+
+    def _is_orphan(self, join: _Join) -> bool:
+        """Whether the client's grants in a moved slot must count as lost, because they may have ended with a
+        registration. That is so if the client has asked the slot's new group to attach them to its
+        registration there (the request ``join``), and that registration has since ended."""
+        return join.number != 0 and not self._own.uses(join.number)
+
+    def _is_lost(self, now_ms: int, join: _Join) -> bool:
+        return self._is_orphan(join) or (join.clock is not None and not join.clock.is_alive(now_ms))
+
+    def check(self, now_ms: int) -> None:
+        """Checks the slots that have moved to this group and are not yet covered by the client's registration
+        here. If a slot's lease from its old group has expired, the client gives up its grants there.
+
+        A slot may also have seemed idle at the move, because a caller had not yet received a lock or other
+        grant that it had won. For such a slot, this queues the request (JOIN) that attaches the grant to the
+        registration.
+        """
+        if now_ms < self.check_ms:
+            return
+        self.check_ms = now_ms + max(MOVING_MS, self._context.settings.keepalive_urgent_ms)
+        for slot, join in list(self._joins.items()):
+            if self._is_lost(now_ms, join):
+                self._lose(slot)
+            elif join.clock is not None:
+                self.check_ms = min(self.check_ms, join.clock.deadline_ms)
+                if join.request is None and join.clock.is_in_use:
+                    self.active[slot] = self.pipelines[slot]
+            elif not self._is_used(slot):
+                self._pop(slot)
+
+    # --- Requests and answers -----------------------------------------------------------------------
+
+    def rewind(self) -> None:
+        """Queues the unanswered requests about moved slots to be sent again, as after a lost connection or a
+        change of leader."""
+        for pipeline in self.pipelines.values():
+            self.rewind_pipeline(pipeline)
+
+    def rewind_pipeline(self, pipeline: Pipeline) -> None:
+        request = self._joins[pipeline.slot].request
+        if request is not None:
+            request.forget_request()
+        if self._is_used(pipeline.slot):
+            self.active[pipeline.slot] = pipeline
+
+    @property
+    def needs_registration(self) -> bool:
+        """Whether the client must register with this group for the sake of a slot that has moved here. The
+        slot's commands and grants can continue only under a registration with the new group."""
+        return bool(self.active) and not self._is_closing
+
+    def take_unjoined(self) -> None:
+        """Holds back the commands of each slot in which the client is about to number commands from 1 again,
+        if the slot has moved since the client first used it. Queues a request (JOIN) for an empty
+        deduplication table there first. An old table would make the group mistake the new commands for
+        retries."""
+        own = self._own
+        for slot, pipeline in list(own.active.items()):
+            if not pipeline.incarnation and own.is_ready and self._context.must_join(slot):
+                own.hold_back(slot)
+                self._begin(own.pipelines.pop(slot))
+
+    def add_requests(self, now_ms: int, outgoing: Outgoing) -> None:
+        """Adds to ``outgoing``, a connection's send buffer, the requests that attach moved slots to the
+        client's registration, or that release their grants when the client closes."""
+        own = self._own
+        for slot in list(self.active):
+            join = self._joins[slot]
+            if self._is_lost(now_ms, join):
+                self._lose(slot)
+                if slot not in self._joins:
+                    continue
+                join = self._joins[slot]
+            call = join.request
+            if call is None:
+                if self._is_closing or own.lease is None or not own.is_ready:
+                    continue
+                # After the JOIN, the registration's end frees the row. The holder trusts the slot's lease
+                # until the answer comes, so the registration's lease must last at least as long.
+                if join.clock is not None and join.clock.confirmed_ms > own.lease.confirmed_ms:
+                    continue
+                # From now on this registration may own the deduplication table, even if no answer comes.
+                join.number = own.number
+                call = join.request = self._join_request(self.pipelines[slot])
+            del self.active[slot]
+            if call.link is None:
+                self._pace.sent(now_ms, call)
+                outgoing.add(self.group, call, self._record(call))
+
+    def _join_request(self, pipeline: Pipeline) -> Call:
+        call = Call(CallKind.JOIN, Type.SESSION, SessionOp.JOIN, pack([pipeline.incarnation]), b"")
+        call.group, call.slot = self.group, SlotId(pipeline.slot)
+        return call
+
+    def _record(self, call: Call) -> bytes:
+        if call.kind == CallKind.END_SESSION:
+            return call.body
+        context = self._context
+        head = self.pipelines[call.slot].head(context.session_id, self._own.number, context.epoch(call.slot))
+        return call.command_record(head, 0, ())
+
+    def answered(self, now_ms: int, call: Call, answer: Answer) -> None:
+        slot, own = call.slot, self._own
+        if call.kind == CallKind.END_SESSION:
+            self._pop(slot)
+            return
+        own.check_lease(now_ms)
+        if answer.code == Code.SESSION_LOST and not self._is_orphan(self._joins[slot]):
+            own.reported_gone(now_ms)
+        # CONDITION means that this deduplication table has ended. An OK after the lease's end may mean that
+        # the table had expired, and that the group has started an empty one.
+        if answer.code == Code.CONDITION or self._is_lost(now_ms, self._joins[slot]):
+            self._lose(slot)
+        elif answer.code == Code.OK:
+            self._pace.succeeded()
+            own.take_in(self._pop(slot))
+        else:  # The group's leader may not know the cluster's level yet.
+            self._pace.block(now_ms)
+            self.rewind_pipeline(self.pipelines[slot])

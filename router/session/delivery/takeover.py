@@ -1,0 +1,191 @@
+"""Continues a session whose previous client ran in another node. ``primitives/host/clients/takeovers.py`` has
+the theory.
+
+The client sends TAKE_OVER to every data group. Each answer lets it *adopt* the session's rows there: it
+continues their sequence numbers, withdraws the calls that wait, and releases each grant that is not *claimed*
+by the program. The lease counts from when the answered request was sent.
+
+No other call goes to a group before that, not even a read. So a write of the previous node takes effect
+before the program's next call in that group, or never. A group that is down holds up no other.
+
+The trap is a slot that moves meanwhile, since neither group may list its rows. So an answer counts only if it
+fits the client's shard map. A slot that leaves a group before its answer counted is a *stray*, and its new
+group is asked again.
+
+Even so, the client cannot know all rows. The previous client can begin one in a group that is not fenced yet,
+after the slot has moved there. Its incarnation is a session number, which may equal this client's in another
+group, and this client's first write would count as a repetition. So this client begins each row with a JOIN,
+under an incarnation that contains its generation. That costs one round trip for each slot that it starts to
+use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, PrimitiveId, SlotId
+from quorate.primitives.wire.records import Answer, SessionOp, TakeOver, Type, encode_take_over
+from quorate.primitives.wire.takeovers import Found, FoundRow, decode_found
+from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, CallQueue, SessionContext
+from quorate.router.session.delivery.groups import GroupSession
+from quorate.router.session.delivery.pipelines import Pipeline
+from quorate.router.session.delivery.registrations import MOVING_MS
+from quorate.router.session.leasing.leases import LeaseClock, SlotLease
+from quorate.router.shardmap import ShardMap
+
+GrantKey = tuple[PrimitiveId, tuple[Any, ...]]
+"""A grant's primitive, and the arguments of the command that releases it."""
+
+
+class Adopted(NamedTuple):
+    """A claimed grant that its group has confirmed."""
+
+    type: int
+    lease: SlotLease
+    end_ms: int
+    """When it ends by itself, on the client's clock; -1 if it does not."""
+
+
+class Takeover:
+    """The takeover of one session, in all groups."""
+
+    __slots__ = ("_claimed", "_context", "_refusal", "_strays", "_versions", "adopted", "waiting")
+
+    def __init__(self, context: SessionContext, claimed: Collection[GrantKey]) -> None:
+        self._context: Final = context
+        self._claimed: Final = claimed
+        self._strays: Final[set[int]] = set()
+        self._versions: Final[dict[int, int]] = {}
+        """By group: the version of the shard map when its request was made."""
+        self._refusal: Answer | None = None
+        """The answer which says that a later generation has taken the session."""
+        self.adopted: Final[dict[GrantKey, Adopted]] = {}
+        self.waiting: Final = CallQueue()
+        """The calls whose groups have not answered yet."""
+        context.continue_session()
+
+    def holds_back(self, group: GroupSession, call: Call) -> bool:
+        """Returns whether ``call`` must wait for its group's answer, and keeps it if so."""
+        if self._refusal is not None:
+            self._context.conclude(call, self._refusal)
+        elif (group.is_fenced and call.slot not in self._strays) or group.group == SYSTEM_GROUP:
+            return False
+        else:
+            self.waiting.push(call)
+        return True
+
+    def note_moves(self, moved: Collection[int], fenced: Collection[int], previous: ShardMap) -> None:
+        """Call it before the slots in ``moved`` pass to their new groups. ``fenced`` are the groups whose
+        answers have counted."""
+        self._strays.update([slot for slot in moved if previous.group(slot) not in fenced])
+
+    def ask(self, groups: Collection[GroupSession], shard_map: ShardMap) -> None:
+        """Queues the requests that are due with this shard map."""
+        with_strays = {shard_map.group(slot) for slot in self._strays}
+        for group in groups:
+            is_due = group.group != SYSTEM_GROUP and (not group.is_fenced or group.group in with_strays)
+            if group.group not in shard_map.groups:
+                group.set_takeover_request(None)
+            elif is_due and group.takeover_request is None and self._refusal is None:
+                self._request(group, shard_map)
+
+    def _request(self, group: GroupSession, shard_map: ShardMap) -> None:
+        call = Call(
+            CallKind.TAKE_OVER, Type.SESSION, 0, b"", encode_take_over(TakeOver(self._context.session_id))
+        )
+        call.group, call.slot = group.group, GROUP_SLOT
+        self._versions[group.group] = shard_map.version
+        group.set_takeover_request(call)
+
+    def on_answer(self, now_ms: int, group: GroupSession, call: Call, answer: Answer) -> bool:
+        """Handles a group's answer. Returns False if the client must ask again, perhaps with a newer map."""
+        shard_map = self._context.shard_map
+        assert shard_map is not None
+        group.set_takeover_request(None)
+        if answer.code == Code.DENIED and answer.revision:
+            self._refusal = answer
+            return True
+        if answer.code == Code.OK and self._versions[group.group] == shard_map.version:
+            found = decode_found(answer.result)
+            lease = LeaseClock(self._context.settings, group.group, found.number, call.sent_ms)
+            if lease.is_alive(now_ms) and _fits(found, shard_map):
+                group.succeeded()
+                self._adopt(now_ms, group, found, lease, shard_map)
+                return True
+        if answer.code in (Code.OK, Code.CONDITION):
+            group.blocked_until_ms = now_ms + MOVING_MS
+        else:
+            group.block(now_ms)
+        self._request(group, shard_map)
+        return False
+
+    def _adopt(
+        self, now_ms: int, group: GroupSession, found: Found, lease: LeaseClock, shard_map: ShardMap
+    ) -> None:
+        is_first = not group.is_fenced
+        group.is_fenced, group.used_ms = True, now_ms
+        if is_first and found.number:
+            group.own.adopt(lease)
+        # Of two rows in one slot, the previous client has given up the older.
+        for row in sorted(found.rows, key=lambda row: (row.is_inherited, -row.incarnation)):
+            is_new = is_first or (row.is_inherited and row.slot in self._strays)
+            is_used = row.slot in group.own.pipelines or row.slot in group.joins.pipelines
+            if is_new and not is_used and row.epoch == shard_map.epoch(row.slot):
+                self._adopt_row(now_ms, group, row, lease)
+        self._strays.difference_update([one for one in self._strays if shard_map.group(one) == group.group])
+
+    def _adopt_row(self, now_ms: int, group: GroupSession, row: FoundRow, lease: LeaseClock) -> None:
+        pipeline = Pipeline(row.slot)
+        pipeline.continue_after(row.incarnation, row.last)
+        slot_lease = pipeline.lease = SlotLease(lease)
+        slot_lease.pin()  # Nothing tells which entries and state machines rely on the session.
+        if row.is_inherited:
+            group.joins.arrived(now_ms, pipeline, lease)
+        else:
+            group.own.take_in(pipeline)
+        commands = group.commands_of(row.slot)
+        for sequence, primitive, partition in row.calls:
+            # A placeholder for the previous client's call, so that the group keeps that call's answer.
+            call = _make_command(group, row, primitive, partition, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS)
+            call.sequence, call.sends, call.deferred, call.answered = sequence, 1, True, True
+            pipeline.deferred[sequence] = call
+            withdrawal = commands.withdraw(call)
+            if withdrawal is not None:
+                withdrawal.done = True
+        for primitive, partition, type_, op, args, left_ms in row.grants:
+            if (key := (primitive, tuple(args))) in self._claimed:
+                end_ms = lease.confirmed_ms + left_ms if left_ms >= 0 else -1
+                self.adopted[key] = Adopted(type_, slot_lease, end_ms)
+            else:
+                commands.add(_make_command(group, row, primitive, partition, type_, op, pack(args)))
+
+
+def _fits(found: Found, shard_map: ShardMap) -> bool:
+    """Whether the map knows of all moves that concern the registration. A row that has just arrived does not
+    count, since its previous group reports that move."""
+    is_own_known = all(row.is_inherited or row.epoch == shard_map.epoch(row.slot) for row in found.rows)
+    return is_own_known and found.map_version <= shard_map.version
+
+
+def _make_command(
+    group: GroupSession,
+    row: FoundRow,
+    primitive: PrimitiveId,
+    partition: int,
+    type: int,
+    op: int,
+    args: bytes,
+) -> Call:
+    """Creates a command for which no caller waits."""
+    call = Call(CallKind.COMMAND, type, op, args, b"")
+    call.group, call.slot, call.primitive, call.partition = (
+        group.group,
+        SlotId(row.slot),
+        primitive,
+        partition,
+    )
+    call.done = call.carry_on = True
+    return call

@@ -1,0 +1,50 @@
+"""What a session holds lasts as long as the session.
+
+A client gives up leases that are not in use: it leaves an idle group, and does not follow an idle slot that
+moves. So everything that may depend on the session must count in its slot's ``SlotLease``. A command keeps
+the lease until it is answered. From then on its handle counts the grant, until that is released.
+
+Two kinds of commands leave something that no handle can count:
+
+- A command to a user's state machine. The class may call ``hold``, or just store the session's number, and
+  the answer tells neither.
+- A write that binds an entry of a map to the session, if its caller never gets the answer. A withdrawal gives
+  back all other grants, but cannot bring back the entry's previous value, so the entry stays.
+
+These *pin* the lease: it stays in use until it is lost or the client closes. A needless pin only costs
+keepalives, so the client pins when in doubt.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.wire.records import Answer, Type
+from quorate.router.session.calls import Call
+
+# Numbers of the protocol. Importing the types would load them into every client.
+_MAP: Final = 16
+_SORTED_MAP: Final = 24
+_MACHINE: Final = 37
+_LOCK_KEY: Final = 7
+
+
+def pins_lease(call: Call, answer: Answer) -> bool:
+    """Whether the client must pin the slot's lease, now that the command ``call`` has this answer."""
+    if answer.code == Code.SESSION_LOST:
+        return False
+    if call.type == _MACHINE:  # A command that fails changes nothing, but an earlier copy may have run.
+        return answer.code == Code.OK or call.sends > 1
+    if call.withdraws is not None:
+        return _may_bind(call.withdraws)
+    # A retry that is refused before the log leaves the outcome unknown.
+    return call.deferred and call.sends > 1 and not answer.revision and _may_bind(call)
+
+
+def _may_bind(call: Call) -> bool:
+    """Whether a deferred command may bind an entry of a map to the session."""
+    if call.type == Type.CATALOG:
+        return call.op in (CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT)
+    return call.type in (_MAP, _SORTED_MAP) and call.op != _LOCK_KEY

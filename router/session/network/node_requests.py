@@ -1,0 +1,280 @@
+"""Requests that any node answers: status, administration, and waiting for a connection.
+
+If a connection is lost, its requests go to another node, unless they must not take effect twice. This module
+also reports why no node is connected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from quorate.primitives.errors import ClusterMismatch, Code, OutcomeUnknown, Unavailable
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import SYSTEM_GROUP, Revision
+from quorate.primitives.wire.records import Answer
+from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, doubt_of, error_of
+from quorate.router.session.dispatcher import Dispatcher
+from quorate.router.session.network.connections import Connections
+from quorate.router.session.network.routes import NodeLink
+from quorate.router.wire.connection import State
+from quorate.router.wire.frames import FrameKind, encode_control, malformed
+
+_STATUS: Final = 0
+_ADMIN: Final = 1
+_REACH: Final = 2
+_MAP: Final = 3
+"""The kinds of requests to a node, stored in ``Call.type``: status, administration, connecting and the shard
+map."""
+_ONCE: Final = frozenset(("group-add", "group-split"))
+"""The admin operations that are not idempotent, and so are never sent twice."""
+REFUSED_MAX: Final = 20
+"""After this many UNAVAILABLE answers in a row, the client asks all nodes in turn until one succeeds. Until
+then it stays with one node: an election ends sooner, and the node that knew the last leader should learn of
+the next."""
+_SHOWN_MAX: Final = 8
+"""The maximum number of addresses that an error message lists."""
+_MAY_HAVE_STOPPED: Final = " while the client connected; the node may have stopped"
+_NO_GREETING: Final = " without a greeting; is it the client port of a node?"
+_ANSWER_LOST: Final = "the node's connection was lost before its answer; `quorate group ls` shows the groups"
+
+
+class NodeRequests:
+    """Status and admin requests under way."""
+
+    __slots__ = (
+        "_asked",
+        "_avoided",
+        "_connections",
+        "_dispatcher",
+        "_maps",
+        "_must_dial",
+        "_next",
+        "_refused",
+        "_unsent",
+    )
+
+    def __init__(self, connections: Connections, dispatcher: Dispatcher) -> None:
+        self._connections: Final = connections
+        self._dispatcher: Final = dispatcher
+        self._asked: dict[int, tuple[Call, NodeLink]] = {}
+        self._maps: dict[Call, dict[NodeLink, int]] = {}
+        """For each call that waits for shard maps: how many more MAP frames each node must send until it has
+        answered this call's request."""
+        self._unsent: list[Call] = []
+        self._avoided: NodeLink | None = None
+        """The connection to the last node that repeatedly failed to reach a leader. Requests go to the next
+        connected node instead."""
+        self._refused = 0
+        """How many requests in a row were answered UNAVAILABLE, because the node could not reach a leader."""
+        self._must_dial = False
+        """Whether to connect to the other nodes, since the connected ones may be cut off from a majority."""
+        self._next = 1
+
+    def status(self, with_hashes: bool, *, token: Any = None) -> Call:
+        """Starts requesting a node's status. The answer is a CBOR map. With ``with_hashes``, it includes
+        hashes of the replicas' states."""
+        return self._begin(Call(CallKind.STATUS, _STATUS, int(with_hashes), NO_ARGUMENTS, b""), token)
+
+    def admin(self, operation: str, arguments: list[Any], *, token: Any = None) -> Call:
+        """Starts an administrative operation, such as ``group-add``. The call's answer has the encoded
+        result. Raises ValueError if an argument is too large to send."""
+        request = pack([operation, *arguments])
+        try:
+            unpack(request)  # An error in :meth:`send` would end all calls of the client.
+        except ValueError:
+            raise ValueError(f"an argument of {operation} is too large, or a number beyond 64 bits") from None
+        return self._begin(Call(CallKind.STATUS, _ADMIN, int(operation in _ONCE), request, b""), token)
+
+    def shard_map(self, *, everywhere: bool = False, token: Any = None) -> Call:
+        """Starts asking one connected node for its shard map, or all of them with ``everywhere``. The call
+        finishes once the client's map is at least as new as theirs. Asking all helps because a slow or
+        freshly started node learns later than others that slots have moved."""
+        return self._begin(Call(CallKind.STATUS, _MAP, int(everywhere), NO_ARGUMENTS, b""), token)
+
+    def reach(self, now_ms: int, *, token: Any = None) -> Call:
+        """Starts waiting for a connection to any node. Unlike other calls, this one fails with
+        :class:`~quorate.Unavailable` as soon as every address has refused."""
+        call = self._begin(Call(CallKind.STATUS, _REACH, 0, NO_ARGUMENTS, b""), token)
+        if self._connections.routes.nodes:
+            self.send(now_ms)
+        return call
+
+    def _begin(self, call: Call, token: Any) -> Call:
+        call.token = token
+        self._unsent.append(call)
+        return self._dispatcher.count(call)
+
+    # --- While no node is connected -----------------------------------------------------------------
+
+    def failed(self, connection: int, reason: str, *, is_refused: bool) -> None:
+        """Notes why a connection failed; call this before reporting it as disconnected. ``is_refused`` says
+        that the failure was definite, like a refused connection or an unknown host name, and not a
+        timeout."""
+        link = self._connections.routes.links.get(connection)
+        if link is None:
+            return
+        if link.is_up:
+            reason, is_refused = f"the connection was lost: {reason}", False
+        elif link.protocol.state is State.GREETED and ";" not in reason:
+            # A reason with a semicolon already names its remedy.
+            if self._connections.routes.is_node(link.address):
+                reason = f"{reason}{_MAY_HAVE_STOPPED}"
+            elif self.failures.get(link.address, "").endswith((_MAY_HAVE_STOPPED, _NO_GREETING)):
+                reason = f"{reason}{_NO_GREETING}"
+            else:  # The next try tells a dead node from a wrong port: a dead node's port refuses connections.
+                reason, is_refused = f"{reason}{_MAY_HAVE_STOPPED}", False
+        link.reason, link.is_refused = reason, is_refused
+
+    @property
+    def failures(self) -> dict[str, str]:
+        return self._connections.routes.failures
+
+    @property
+    def is_refused(self) -> bool:
+        return self._connections.routes.is_refused
+
+    @property
+    def mismatch(self) -> ClusterMismatch | None:
+        """The error with which to fail all calls if the client's addresses now lead to a different cluster;
+        otherwise None."""
+        return self._connections.routes.mismatch
+
+    @property
+    def awaits_standby(self) -> bool:
+        """Whether the cluster's only node was lost a moment ago, so that another process may take over."""
+        return self._connections.routes.awaits_standby
+
+    # --- Events -------------------------------------------------------------------------------------
+
+    def tick(self, now_ms: int) -> None:
+        """Probes quiet connections that have unanswered status or admin requests. If a probe gets no answer,
+        the requests go to another node."""
+        for link in dict.fromkeys(link for _, link in self._asked.values()):
+            self._connections.listen(now_ms, link, self._connections.settings.probe_ms)
+
+    def send(self, now_ms: int) -> None:
+        """Sends waiting requests if a node is connected."""
+        if not self._unsent:
+            return
+        if self._must_dial:
+            self._must_dial = False
+            self._connections.dial_replicas(now_ms, SYSTEM_GROUP)
+        links = [link for link in self._connections.routes.nodes.values() if not link.is_silent]
+        if not links:
+            return
+        link = links[(links.index(self._avoided) + 1) % len(links) if self._avoided in links else 0]
+        for call in self._unsent:
+            if call.type == _REACH:
+                self._dispatcher.context.finish(call, Answer(Code.OK, Revision(0), b""))
+                continue
+            if call.type == _MAP:
+                due = self._maps[call] = {}
+                for asked in links if call.op else (link,):
+                    self._connections.request_map(now_ms, asked, if_newer=True)
+                    due[asked] = asked.maps_due
+                continue
+            self._asked[self._next] = (call, link)
+            if call.type == _STATUS:
+                frame = encode_control(FrameKind.STATUS_REQUEST, [self._next, bool(call.op)])
+            else:
+                frame = encode_control(FrameKind.ADMIN, [self._next, *unpack(call.args)])
+                call.sends += 1
+            self._connections.expect(now_ms, link)
+            self._connections.send(link, frame)
+            self._next += 1
+        self._unsent.clear()
+
+    def answered(self, kind: int, items: list[Any], blob: bytes) -> None:
+        """Finishes a status or admin request with the node's reply, a frame of type ``kind``. ``items`` has
+        the request's id and, for an admin request, a result code and an error text. ``blob`` is the encoded
+        result."""
+        form = [int] if kind == FrameKind.STATUS else [int, int, str]
+        if [type(item) for item in items] != form:
+            raise malformed(kind, items)
+        asked = self._asked.pop(items[0], None)
+        if asked is None:
+            return
+        (call, link), context = asked, self._dispatcher.context
+        if len(items) > 1 and items[1] == Code.UNAVAILABLE:
+            self._refused += 1
+            if self._refused >= REFUSED_MAX:
+                self._avoided = link
+            if not self._refused % REFUSED_MAX:
+                self._must_dial = True
+        else:
+            self._refused = 0
+        if len(items) == 1 or items[1] == Code.OK:
+            context.finish(call, Answer(Code.OK, Revision(0), blob))
+        else:
+            answer = Answer(items[1], Revision(0), items[2].encode(errors="replace"))
+            # An earlier copy of the request may have removed the caller's own right.
+            is_in_doubt = call.sends > 1 and answer.code == Code.DENIED
+            context.finish(call, answer, doubt_of(answer) if is_in_doubt else error_of(answer))
+
+    def map_came(self, link: NodeLink) -> None:
+        """Records that the node at ``link`` has answered a request for the shard map, and finishes the
+        :meth:`shard_map` calls that waited only for this answer."""
+        link.maps_due -= 1
+        for call, due in list(self._maps.items()):
+            if link in due:
+                due[link] -= 1
+                if not due[link]:
+                    del due[link]
+            if not due:
+                del self._maps[call]
+                self._dispatcher.context.finish(call, Answer(Code.OK, Revision(0), b""))
+
+    def cancel(self, call: Call) -> None:
+        self._maps.pop(call, None)
+        self._unsent = [other for other in self._unsent if other is not call]
+        self._asked = {number: asked for number, asked in self._asked.items() if asked[0] is not call}
+
+    def give_up(self, error: Exception) -> None:
+        """Fails waiting requests, because no node will ever answer."""
+        unsent, self._unsent = self._unsent, []
+        for call in unsent:
+            self._dispatcher.context.finish(call, None, error)
+
+    def dropped(self, link: NodeLink) -> None:
+        """Queues the requests of a lost connection for another node."""
+        if self.is_refused:
+            self._refuse()
+        if self._avoided is link:
+            self._avoided = None
+        self.silenced(link)
+        for number, (call, asked_link) in list(self._asked.items()):
+            if asked_link is link:
+                del self._asked[number]
+                self._dispatcher.context.finish(call, None, OutcomeUnknown(_ANSWER_LOST))
+
+    def silenced(self, link: NodeLink) -> None:
+        """Queues the requests of a silent node for another one, unless they must not take effect twice."""
+        for call in [call for call, due in self._maps.items() if link in due]:
+            del self._maps[call]
+            self._unsent.append(call)
+        for number, (call, asked_link) in list(self._asked.items()):
+            if asked_link is link and not (call.type == _ADMIN and call.op):
+                del self._asked[number]
+                self._unsent.append(call)
+
+    def _refuse(self) -> None:
+        """Fails the calls that only wait for a connection, because every address has refused."""
+        error: Unavailable | None = None
+        for call in self._unsent:
+            if call.type == _REACH:
+                error = error or Unavailable(unreachable(self.failures))
+                self._dispatcher.context.finish(call, None, error)
+        self._unsent = [call for call in self._unsent if not call.done]
+
+
+def unreachable(failures: Mapping[str, str]) -> str:
+    """Formats the message that no node can be reached, with the reason for each address."""
+    return f"no node can be reached: {listed(failures)}"
+
+
+def listed(failures: Mapping[str, str]) -> str:
+    """Formats addresses and reasons on one line, shortened if there are many."""
+    shown = [f"{address}: {reason}" for address, reason in failures.items()]
+    more = [f"and {len(shown) - _SHOWN_MAX} more"] if len(shown) > _SHOWN_MAX else []
+    return "; ".join(shown[:_SHOWN_MAX] + more)

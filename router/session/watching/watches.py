@@ -1,0 +1,644 @@
+"""All watches of a session, and why a watch neither misses nor repeats an event.
+
+A watch has one *stream* for each partition (``streams.py``). Events are replicated, and each has a revision
+and a number within it, the same on every replica. Streams are not replicated: any node with a replica serves
+one from its own history (``shards/engine/watches/group_watches.py``). So the client alone remembers how far a
+stream has come.
+
+    idle ── WATCH ──▶ asking ── WATCHING ──▶ served
+      ▲                 │                      │      a timeout, a refusal, a lost connection, a moved slot
+      └─────────────────┴──────────────────────┘
+
+A stream has three marks:
+
+- ``buffered_event``: the last event that arrived. The next WATCH asks for the events after it, and the client
+  drops any that is not.
+- ``taken_event``: the last event that the program took. The watch's public position rests on it.
+- ``complete_revision``: all events up to this revision have arrived. Later events advance it, and so do the
+  node's *watermarks*. Answers to calls wait for it (``held_answers.py``).
+
+For example, the events 5 to 9 arrive, the program takes 5 and 6, and the node dies. The client asks another
+node for the events after 9, while the program goes on with 7. Had the program died instead, its successor
+would resume from the position after 6. A moved slot is handled like a dead node: its history moves with it,
+and its revisions go on growing in the target.
+
+The trap is that an event of revision 9 does not complete that revision: one command may emit several events.
+So a stream resumes at a revision *and* a number, and an event proves only the revisions before its own.
+
+Back-pressure works by *credit*. A node sends at most a window of bytes ahead of the program, and the client
+gives more credit when half of the window has been taken.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from quorate.primitives.errors import (
+    BadPosition,
+    Code,
+    Compacted,
+    Deleted,
+    Overloaded,
+    PermissionDenied,
+    QuorateError,
+)
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, StreamEvent
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import GroupId, NodeId, Revision
+from quorate.primitives.wire.position import WHOLE, Position, revision_of
+from quorate.primitives.wire.records import Answer
+from quorate.router.session.calls import Call, CallKind, error_of
+from quorate.router.session.dispatcher import Dispatcher
+from quorate.router.session.network.connections import Connections
+from quorate.router.session.network.routes import NodeLink, replica_nodes
+from quorate.router.session.settings import doubled_ms
+from quorate.router.session.watching.held_answers import HeldAnswers
+from quorate.router.session.watching.streams import SessionWatch, StreamsByGroup, WatchStream
+from quorate.router.shardmap import ShardMap
+from quorate.router.slots import partition_of_key, slot_of_partition
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.router.wire.watchframes import (
+    FROM_NOW,
+    PROMPT_MS,
+    WatchRequest,
+    decode_events,
+    decode_watch_ended,
+    decode_watching,
+    decode_watermarks,
+    encode_watch,
+)
+
+PROGRESS_MS: Final = 1000
+"""A watch reports progress at most this often."""
+ASK_FIRST_MS: Final = 100
+ASK_MAX_MS: Final = 1000
+"""A name that does not exist is looked up again after a wait between these two values, which doubles."""
+ANSWER_MS: Final = 1500
+"""The client gives up a node that has not answered a WATCH after this long."""
+RETRY_FIRST_MS: Final = 20
+RETRY_MAX_MS: Final = 1000
+OVERLOADED_MAX: Final = 8
+"""A watch ends after its stream was refused this many times because nodes were overloaded."""
+
+
+class Watches:
+    """A session's watches. Take their events with :meth:`pop`."""
+
+    __slots__ = (
+        "_asking",
+        "_avoided",
+        "_by_id",
+        "_connections",
+        "_credit_due",
+        "_dispatcher",
+        "_due",
+        "_idle",
+        "_next",
+        "_watches",
+        "held_answers",
+        "streams",
+        "woken",
+    )
+
+    def __init__(self, dispatcher: Dispatcher, connections: Connections) -> None:
+        self._dispatcher: Final = dispatcher
+        self._connections: Final = connections
+        self.streams: Final = StreamsByGroup()
+        self.held_answers: Final = HeldAnswers(self, connections)
+        self.woken: list[SessionWatch] = []
+        """Watches with something new for their users."""
+        self._watches: dict[SessionWatch, None] = {}
+        self._by_id: dict[int, WatchStream] = {}
+        self._asking: dict[WatchStream, None] = {}
+        """Streams that a node was asked to serve and has not answered for."""
+        self._idle: dict[WatchStream, None] = {}
+        """Streams that no node is asked to serve."""
+        self._credit_due: dict[WatchStream, None] = {}
+        """The streams for which the next poll sends more flow-control credit to the node."""
+        self._due: dict[SessionWatch, None] = {}
+        """The watches whose progress report is postponed, because the previous report was less than
+        ``PROGRESS_MS`` ago."""
+        self._avoided: dict[tuple[GroupId, NodeId], int] = {}
+        self._next = 1
+
+    @property
+    def has_work(self) -> bool:
+        """Whether the driver should poll now, because a watch's reader must be woken, or a node must be told
+        that it may send more events."""
+        return bool(self._credit_due or self.woken)
+
+    # --- Calls --------------------------------------------------------------------------------------
+
+    def begin(
+        self,
+        now_ms: int,
+        ref: Reference,
+        *,
+        after: Position | None = None,
+        key: bytes | None = None,
+        prefix: bytes | None = None,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+        token: Any = None,
+    ) -> SessionWatch:
+        """Starts a watch of the primitive's events after the position ``after``, or from now on.
+
+        ``key`` or ``prefix`` limits the watched keys. ``previous`` adds the replaced values to events.
+        ``progress`` adds an event whenever the position advances without a change. ``token`` lets the driver
+        find the waiting task.
+        """
+        watch = SessionWatch(
+            ref,
+            after=after,
+            key=key,
+            prefix=prefix,
+            previous=previous,
+            progress=progress,
+            buffer_bytes=buffer_bytes,
+            token=token,
+        )
+        self._watches[watch] = None
+        self._resolve(now_ms, watch)
+        return watch
+
+    def pop(self, watch: SessionWatch) -> StreamEvent | None:
+        """Returns the next event of a watch, or None. Raises the reason if the watch has ended."""
+        item = watch.take()
+        if item is None:
+            return None
+        stream = item[0]
+        if stream is not None and 2 * stream.credit_due >= stream.window and not watch.is_ended:
+            self._credit_due[stream] = None
+        return item[1]
+
+    def end(self, now_ms: int, watch: SessionWatch) -> None:
+        """Ends a watch because the program has closed it, and tells the nodes to stop sending its events."""
+        if not watch.is_over:
+            watch.is_over = True
+            self._drop(now_ms, watch)
+
+    def _drop(self, now_ms: int, watch: SessionWatch) -> None:
+        self._watches.pop(watch, None)
+        self._due.pop(watch, None)
+        for stream in watch.streams:
+            self._unwatch(stream)
+            self._idle.pop(stream, None)
+            group = stream.session
+            self.streams.drop(stream)
+            if group is not None:
+                self.held_answers.release(now_ms, group.group)
+
+    def fail(self, now_ms: int, watch: SessionWatch, error: QuorateError) -> None:
+        """Ends the watch with an error. Its user can still take buffered events."""
+        if not watch.is_ended:
+            watch.error = error
+            self.wake(watch)
+            self._drop(now_ms, watch)
+
+    def _was_deleted(self, now_ms: int, watch: SessionWatch) -> None:
+        """Handles the deletion of the watched primitive. The watch fails with ``Deleted``, unless it was set
+        to outlive deletions (``follows_name``). Such a watch continues with the next primitive of that name,
+        and the client still delivers its events before the answers of the calls that caused them."""
+        if not watch.follows_name:
+            self.fail(now_ms, watch, _deleted())
+            return
+        self._drop(now_ms, watch)
+        self._watches[watch] = None
+        watch.begin_anew()
+        self.wake(watch)
+        if not watch.resolving:
+            self._resolve_later(now_ms, watch)
+
+    def fail_all(self, now_ms: int, error: QuorateError) -> None:
+        for watch in list(self._watches):
+            self.fail(now_ms, watch, error)
+
+    def wake(self, watch: SessionWatch) -> None:
+        """Marks a watch as having news, so that the next poll tells the driver to wake the watch's reader."""
+        if not watch.has_news:
+            watch.has_news = True
+            self.woken.append(watch)
+
+    # --- Names --------------------------------------------------------------------------------------
+
+    def found(self, now_ms: int) -> None:
+        """Starts the watches that were waiting for their primitive to be created, if another call has just
+        found or created it. They start before that call is sent, so that the client can deliver the call's
+        events before its answer."""
+        names = self._dispatcher.resolver.found
+        for watch in [
+            candidate
+            for candidate in self._watches
+            if candidate.retry_ms is not None or candidate.follows_name
+        ]:
+            if watch.name in names and not watch.resolving:
+                self._ask_catalog(now_ms, watch)
+        names.clear()
+
+    def _resolve(self, now_ms: int, watch: SessionWatch) -> None:
+        """Looks the watch's name up again, ignoring the cache."""
+        self._dispatcher.resolver.forget_name(watch.name)
+        self._ask_catalog(now_ms, watch)
+
+    def _ask_catalog(self, now_ms: int, watch: SessionWatch) -> None:
+        watch.resolving = True
+        watch.retry_ms = None
+        if watch.follows_name:
+            watch.ref.primitive = watch.ref.spread = None
+        try:
+            call = self._dispatcher.make(CallKind.RESOLVE, watch.ref, 0, [])
+        except Overloaded:
+            self._resolve_later(now_ms, watch)
+            return
+        call.owner = watch
+        self._dispatcher.start(now_ms, call)
+
+    def _resolve_later(self, now_ms: int, watch: SessionWatch) -> None:
+        watch.resolving = False
+        watch.retry_ms = now_ms + doubled_ms(ASK_FIRST_MS, watch.lookups_failed, ASK_MAX_MS)
+        watch.lookups_failed += 1
+        self._connections.wake_by(now_ms, watch.retry_ms)
+
+    def resolved(self, now_ms: int, call: Call) -> None:
+        watch: SessionWatch = call.owner
+        if watch.is_ended:
+            return
+        watch.resolving = False
+        primitive, shard_map = watch.ref.primitive, self._dispatcher.context.shard_map
+        if call.error is not None:
+            error = call.error
+            self.fail(now_ms, watch, error if isinstance(error, QuorateError) else QuorateError(str(error)))
+        elif call.answer is None or primitive is None or primitive == watch.gone or shard_map is None:
+            self._not_found(now_ms, watch)
+        elif watch.primitive is None:
+            self._begin(now_ms, watch, shard_map)
+        elif watch.primitive != primitive:  # The name was deleted and created again.
+            self._was_deleted(now_ms, watch)
+            if watch.follows_name:
+                watch.retry_ms = None
+                self._begin(now_ms, watch, shard_map)
+
+    def _not_found(self, now_ms: int, watch: SessionWatch) -> None:
+        if watch.primitive is not None or watch.after is not None:
+            self._was_deleted(now_ms, watch)
+            return
+        if not watch.is_live:  # From now on it misses nothing, not even the creation.
+            watch.is_live = True
+            self.wake(watch)
+        self._resolve_later(now_ms, watch)
+
+    def _begin(self, now_ms: int, watch: SessionWatch, shard_map: ShardMap) -> None:
+        primitive, spread = watch.ref.primitive, watch.ref.spread
+        if primitive is None or spread is None:
+            return
+        count = max(1, spread)
+        if watch.after is not None:
+            try:
+                watch.after.check(shard_map.cluster_id, primitive, count)
+            except BadPosition as error:
+                self.fail(now_ms, watch, error)
+                return
+        partitions: Iterable[int] = range(count)
+        if watch.is_keyed and spread:
+            partitions = [partition_of_key(shard_map.salt, watch.key, spread)]
+        salt, own = shard_map.salt, primitive.slot
+        slots = {at: slot_of_partition(salt, primitive, at) if spread else own for at in partitions}
+        watch.existed = not watch.is_live
+        watch.begin(shard_map.cluster_id, primitive, count, slots)
+        for stream in watch.streams:
+            self.streams.put(self._dispatcher.group(shard_map.group(stream.slot)), stream)
+            self._idle[stream] = None
+
+    # --- Requesting streams -------------------------------------------------------------------------
+
+    def send(self, now_ms: int) -> None:
+        """Asks nodes for the events of watched partitions that no node serves yet, and gives nodes
+        flow-control credit for more events."""
+        if self._idle:
+            for stream in list(self._idle):
+                self._open(now_ms, stream)
+        if self._credit_due:
+            for stream in self._credit_due:
+                self._send_credit(stream)
+            self._credit_due.clear()
+
+    def _open(self, now_ms: int, stream: WatchStream) -> None:
+        session = stream.session
+        if session is None or stream.retry_ms > now_ms:
+            self._connections.wake_by(now_ms, stream.retry_ms)
+            return
+        link = self._pick(now_ms, session.group)
+        if link is not None:
+            self.ask(now_ms, stream, link)
+        elif (denial := self._denial_by_replicas(session.group)) is not None:
+            self.fail(now_ms, stream.watch, denial)
+
+    def _denial_by_replicas(self, group: GroupId) -> PermissionDenied | None:
+        """Returns the error with which to end a watch if every node with a replica of the group denies the
+        client access; otherwise None. This applies only to a client that runs inside a node's process, since
+        its own node admits it even if all other nodes do not."""
+        routes = self._connections.routes
+        if not self._connections.settings.is_in_node:
+            return None
+        denial = routes.denial_by_all(replica_nodes(routes.shard_map, group))
+        return (
+            None
+            if not denial
+            else PermissionDenied(
+                f"no node with a replica of group {group} admits this client, so it cannot watch; "
+                "with access "
+                f"control, a client inside a node needs TLS to reach other nodes. They say: {denial}"
+            )
+        )
+
+    def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
+        """Chooses the connection on which to watch a group: that to its leader, or else to another node with
+        a replica. Dials such nodes and returns None if none is connected and answering."""
+        routes = self._connections.routes
+        self._connections.dial_for_group(now_ms, group)
+        leader, best, best_rank = routes.leaders.get(group), None, 4
+        missing = []
+        for node in replica_nodes(self._dispatcher.context.shard_map, group):
+            link = routes.nodes.get(node)
+            if link is None:
+                missing.append(node)
+                continue
+            if link.is_silent:
+                continue
+            avoided = link.leaving or link.has_no_room or self._avoided.get((group, node), 0) > now_ms
+            rank = 2 * avoided + (node != leader)
+            if rank < best_rank:
+                best, best_rank = link, rank
+        if best is None or best.has_no_room:
+            for node in missing:
+                self._connections.dial_node(now_ms, node)
+        return best
+
+    def ask(self, now_ms: int, stream: WatchStream, link: NodeLink) -> None:
+        """Asks the node at ``link`` to send a watched partition's events, starting after the last event that
+        the client has buffered."""
+        self._unwatch(stream)
+        session, watch = stream.session, stream.watch
+        if session is None or watch.primitive is None:
+            return
+        self._idle.pop(stream, None)
+        stream.id = self._next  # A new id, so that late frames of the previous request are ignored.
+        self._next += 1
+        self._by_id[stream.id] = stream
+        stream.link = link
+        link.streams += 1
+        stream.asked_ms = now_ms
+        self._asking[stream] = None
+        stream.covered = False
+        stream.credit = max(stream.window - stream.buffered, 0)
+        stream.credit_due = 0
+        last = stream.buffered_event
+        after, number = (FROM_NOW, WHOLE) if last is None else (revision_of(last), last & WHOLE)
+        request = WatchRequest(
+            stream.id,
+            session.group,
+            stream.slot,
+            epoch=self._dispatcher.context.epoch(stream.slot),
+            primitive_slot=watch.primitive.slot,
+            primitive_revision=watch.primitive.revision,
+            partition=stream.partition,
+            type=watch.ref.type,
+            flags=watch.flags,
+            filter=watch.key,
+            credit=stream.credit,
+            after=after,
+            number=number,
+        )
+        self._connections.send(link, encode_watch(request))
+        self._connections.wake_by(now_ms, now_ms + ANSWER_MS)
+
+    def hurry(self, now_ms: int, stream: WatchStream) -> None:
+        """Makes sure that a stream's node sends watermarks promptly, because an answer waits for them."""
+        if stream.link is not None and now_ms >= stream.hurried_ms + PROMPT_MS // 2:
+            self._ask_marks(now_ms, stream, stream.link)
+
+    def _ask_marks(self, now_ms: int, stream: WatchStream, link: NodeLink) -> None:
+        stream.hurried_ms = now_ms
+        self._connections.send(link, encode_control(FrameKind.CREDIT, [stream.id, 0]))
+
+    def _unwatch(self, stream: WatchStream) -> None:
+        """Tells the node that serves a watch stream to stop sending events, and detaches the stream from that
+        connection."""
+        link = stream.link
+        if link is not None:
+            if link.is_up:
+                self._connections.send(link, encode_control(FrameKind.UNWATCH, [stream.id]))
+            self._forget(stream, link)
+
+    def _forget(self, stream: WatchStream, link: NodeLink) -> None:
+        del self._by_id[stream.id]
+        self._credit_due.pop(stream, None)
+        if stream not in self._asking:
+            link.has_no_room = False
+        self._asking.pop(stream, None)
+        link.streams -= 1
+        stream.link = stream.asked_ms = None
+        stream.covered = False
+        self._idle[stream] = None
+
+    def _send_credit(self, stream: WatchStream) -> None:
+        link = stream.link
+        if link is not None and stream.credit_due:
+            stream.credit += stream.credit_due
+            self._connections.send(link, encode_control(FrameKind.CREDIT, [stream.id, stream.credit_due]))
+            stream.credit_due = 0
+
+    def _retry_later(self, now_ms: int, stream: WatchStream) -> None:
+        stream.tries += 1
+        stream.retry_ms = now_ms + doubled_ms(RETRY_FIRST_MS, stream.tries, RETRY_MAX_MS)
+        self._connections.wake_by(now_ms, stream.retry_ms)
+
+    # --- Received frames ----------------------------------------------------------------------------
+
+    def on_watching(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
+        number, _, revision = decode_watching(payload)
+        stream = self._stream(link, number)
+        if stream is None:
+            return
+        stream.served_from(revision)
+        self._ask_marks(now_ms, stream, link)  # So the node knows that this client asks when it has to.
+        self._asking.pop(stream, None)
+        watch = stream.watch
+        if watch.is_live:
+            return
+        if all(sibling.buffered_event is not None and sibling.is_served for sibling in watch.streams):
+            watch.is_live = True
+            self.wake(watch)
+
+    def _stream(self, link: NodeLink, number: int) -> WatchStream | None:
+        stream = self._by_id.get(number)
+        return stream if stream is not None and stream.link is link else None
+
+    def on_events(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
+        for number, event, size in decode_events(payload):
+            stream = self._stream(link, number)
+            if stream is None:
+                continue
+            watch = stream.watch
+            if event.kind == EventKind.DELETED:
+                self._was_deleted(now_ms, watch)
+                if watch.follows_name and not watch.resolving:  # The next primitive may exist already.
+                    self._resolve(now_ms, watch)
+            elif not stream.accept(event, size):
+                self._credit_due[stream] = None  # Return the credit that this duplicate event used.
+            elif watch.keeps_writes_whole:
+                self._unstage(stream)
+                stream.staged.append((event, size))
+                self._unstage(stream)  # This event may have used the last credit.
+            else:
+                if watch.is_empty:
+                    self.wake(watch)
+                watch.buffer(stream, event, size)
+
+    def _unstage(self, stream: WatchStream) -> None:
+        """For a watch that delivers all events of one write together: passes the collected events to the
+        reader once their revision has fully arrived, or once the node can send no more, as when flow control
+        stops it."""
+        staged = stream.staged
+        if staged and (
+            staged[0][0].revision <= stream.complete_revision or stream.is_complete or stream.is_full
+        ):
+            self.wake(stream.watch)
+            for event, size in staged:
+                stream.watch.buffer(stream, event, size)
+            staged.clear()
+
+    def on_watermarks(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
+        """Handles a MARKS frame, in which a node reports up to which revision it has sent all events of a
+        watch stream or a group. Releases the answers that waited for these events."""
+        for group, revision, number, covered in decode_watermarks(payload):
+            if number is not None:
+                stream = self._stream(link, number)
+                if stream is not None:
+                    stream.covered = covered
+                    stream.delays_answers = stream.delays_answers or covered
+                    self._reached(now_ms, stream, revision)
+            else:
+                for stream in self.streams.get(GroupId(group), ()):
+                    if stream.link is link and stream.covered:
+                        self._reached(now_ms, stream, revision)
+            self.held_answers.release(now_ms, GroupId(group))
+
+    def _reached(self, now_ms: int, stream: WatchStream, revision: int) -> None:
+        stream.reach(revision)
+        if stream.staged:
+            self._unstage(stream)
+        watch = stream.watch
+        if watch.progress and watch.is_empty:
+            self._report_progress(now_ms, watch)
+
+    def _report_progress(self, now_ms: int, watch: SessionWatch) -> None:
+        if not watch.report_progress(now_ms, PROGRESS_MS):
+            self._due[watch] = None
+            self._connections.wake_by(now_ms, watch.progress_ms)
+        elif not watch.is_empty:
+            self.wake(watch)
+
+    def on_ended(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
+        number, code, text = decode_watch_ended(payload)
+        stream = self._stream(link, number)
+        if stream is None or stream.session is None:
+            return
+        watch, group = stream.watch, stream.session.group
+        if code == Code.WRONG_SLOT:
+            stream.slot_left()
+            self._unstage(stream)
+        self._forget(stream, link)
+        link.has_no_room = link.has_no_room or code == Code.OVERLOADED
+        self._retry_later(now_ms, stream)
+        if code == Code.WRONG_SLOT:
+            self.held_answers.release(now_ms, group)
+            self._connections.ask_map(now_ms, link)
+        elif code == Code.UNKNOWN_PRIMITIVE:
+            self._resolve_again(now_ms, watch)
+        elif code == Code.UNAVAILABLE or (code == Code.OVERLOADED and stream.tries < OVERLOADED_MAX):
+            if link.node_id is not None and code == Code.UNAVAILABLE:
+                self._avoid(now_ms, group, link.node_id)
+                self._connections.ask_map(now_ms, link)  # All replicas that this client knows may have moved.
+        elif code == Code.COMPACTED:
+            self.fail(now_ms, watch, Compacted(text or "the position is no longer in the history"))
+        else:
+            error = error_of(Answer(code, Revision(0), text.encode()))
+            self.fail(now_ms, watch, error if isinstance(error, QuorateError) else QuorateError(text))
+
+    def _avoid(self, now_ms: int, group: GroupId, node: NodeId) -> None:
+        if len(self._avoided) > 1000:
+            self._avoided = {key: until for key, until in self._avoided.items() if until > now_ms}
+        self._avoided[group, node] = now_ms + self._dispatcher.context.settings.avoid_ms
+
+    def _resolve_again(self, now_ms: int, watch: SessionWatch) -> None:
+        """Looks a watch's name up again, because the group has answered that it does not know the primitive.
+        The primitive may be deleted, the cached id may be outdated, or the group may not have created the
+        partition yet."""
+        if watch.primitive is not None:
+            self._dispatcher.resolver.forget(watch.ref, watch.primitive)
+        if not watch.is_live:  # Nothing was promised yet, so it may follow the name to another primitive.
+            for stream in watch.streams:
+                self._unwatch(stream)
+                self._idle.pop(stream, None)
+                self.streams.drop(stream)
+            watch.streams.clear()
+            watch.primitive = None
+        if not watch.resolving:
+            self._resolve(now_ms, watch)
+
+    # --- Connections, slots and time ----------------------------------------------------------------
+
+    def dropped(self, link: NodeLink) -> None:
+        """Requests the watch streams of a lost connection from other nodes."""
+        if link.streams:
+            for stream in [stream for stream in self._by_id.values() if stream.link is link]:
+                self._forget(stream, link)
+
+    def silenced(self, link: NodeLink) -> None:
+        """Requests the watch streams of a node that has stopped answering from other nodes."""
+        for stream in [stream for stream in self._by_id.values() if stream.link is link]:
+            self._unwatch(stream)
+
+    def moved(self, shard_map: ShardMap, slots: frozenset[int]) -> None:
+        """Reassigns the watch streams of the moved ``slots`` to the groups that now own these slots."""
+        for streams in list(self.streams.values()):
+            for stream in [stream for stream in streams if stream.slot in slots]:
+                self._unwatch(stream)
+                stream.slot_came()
+                self.streams.put(self._dispatcher.group(shard_map.group(stream.slot)), stream)
+
+    def reset_timeouts(self, now_ms: int) -> None:
+        for stream in self._asking:
+            stream.asked_ms = now_ms
+
+    def tick(self, now_ms: int) -> None:
+        for watch in list(self._watches):
+            if watch.retry_ms is not None:
+                if watch.retry_ms <= now_ms:
+                    self._resolve(now_ms, watch)
+                else:
+                    self._connections.wake_by(now_ms, watch.retry_ms)
+        due, self._due = self._due, {}
+        for watch in due:
+            self._report_progress(now_ms, watch)
+        for stream in list(self._asking):
+            link, asked_ms = stream.link, stream.asked_ms
+            if link is None or asked_ms is None or stream.session is None:
+                continue
+            if now_ms >= asked_ms + ANSWER_MS:
+                if link.node_id is not None:
+                    self._avoid(now_ms, stream.session.group, link.node_id)
+                self._unwatch(stream)
+            else:
+                self._connections.wake_by(now_ms, asked_ms + ANSWER_MS)
+        for stream in self._idle:
+            self._connections.wake_by(now_ms, max(stream.retry_ms, now_ms + RETRY_FIRST_MS))
+        self.held_answers.tick(now_ms)
+
+
+def _deleted() -> Deleted:
+    return Deleted("the primitive was deleted: watch its name anew to wait for its next creation")
