@@ -9,9 +9,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+import quorate
 from quorate.ops.generators import grpc_rules as rules
 from quorate.ops.generators.specification import Dependencies, commented
-from quorate.router.blocking.order import ALONE, READ, WRITE, kind_of
+from quorate.primitives.handles.marks import ALONE, READ, WRITE, get_request_kind
 from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
 
 FOLDER: Final = FILE.parent / "java" / "src" / "generated" / "quorate"
@@ -153,6 +154,14 @@ def _join(parts: Iterable[str], between: str = ", ") -> str:
 
 def _name(name: str) -> str:
     return RESERVED.get(name) or name[0] + camel(name)[1:]
+
+
+def _find_request_kind(service: Service, method: Method) -> str:
+    """Returns the mark of the Python method. An inherited opener's service begins with its parent's name."""
+    kind = getattr(quorate, service.name, None) or getattr(
+        quorate, service.name.removeprefix(service.parent), None
+    )
+    return get_request_kind(getattr(kind, method.name, None))
 
 
 def _exception(kind: str) -> str:
@@ -371,7 +380,7 @@ class _Writer:
         mode = {"taking": "TAKE", "pulling": "PULL", "plain": plain}.get(method.kind, "READ")
         chain = [f'new Request(target, "{service.path(method)}", Request.Mode.{mode}, options)']
         chain += [self.argument(one, method.splits) for one in fields]
-        turn = READ if is_read else kind_of(service.opener, method.name)
+        turn = READ if is_read else _find_request_kind(service, method)
         if method.name == "compare_and_set":
             turn = WRITE  # `compares` takes that back for a value with several forms.
         if service.opener and method.kind in ("plain", "taking") and turn != ALONE:

@@ -45,6 +45,7 @@ class Method(NamedTuple):
     """The first one is ``self``."""
     returns: ast.expr
     decorators: list[str]
+    """Without the mark ``single_request``, which changes neither the signature nor the behaviour."""
     doc: str
     node: ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -179,7 +180,9 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> Method:
         node.name,
         [*_parameters(node.args)],
         returns=node.returns or ast.Constant(None),
-        decorators=[*map(ast.unparse, node.decorator_list)],
+        decorators=[
+            text for text in map(ast.unparse, node.decorator_list) if not text.startswith("single_request(")
+        ],
         doc=ast.get_docstring(node) or "",
         node=node,
     )

@@ -30,6 +30,7 @@ from quorate.primitives.handles.blocks import BlockScope, block_scope, shelter, 
 from quorate.primitives.handles.callers import Entry, OpenBlocks, current_callers
 from quorate.primitives.handles.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
 from quorate.primitives.handles.lasting import Patience
+from quorate.primitives.handles.marks import WAIT, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.runtime.checks import UnsupportedRuntime
@@ -115,6 +116,8 @@ class Held(Taking):
     block is cancelled and SessionLost raised. It can be entered once.
     """
 
+    _ALLOWS_TASKLESS = False
+
     WHAT: ClassVar[str]
     """In messages, before the primitive's name: ``the lock``.
 
@@ -196,6 +199,7 @@ class Held(Taking):
         """
         return 0.0 if self._released else self._lease.remaining()
 
+    @single_request(WRITE, taskless=True)
     async def release(self) -> bool:
         """Releases it and waits for the cluster. Returns False if it was already lost or released.
 
@@ -444,6 +448,8 @@ def missing_from_lock(lock: object, name: str) -> AttributeError:
 class Acquirer(Taking, Generic[H]):
     """Acquires locks, by calls or by ``async with lock as grant``."""
 
+    _ALLOWS_TASKLESS = False
+
     __slots__ = ()
 
     _blocks: OpenBlocks[H]
@@ -453,6 +459,7 @@ class Acquirer(Taking, Generic[H]):
         it."""
         raise NotImplementedError
 
+    @single_request(WAIT, taskless=True)
     async def acquire(self) -> H:
         """Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
 
@@ -464,6 +471,7 @@ class Acquirer(Taking, Generic[H]):
             raise InvariantViolation("a deferred request for a lock was answered without a grant")
         return grant
 
+    @single_request(WRITE, taskless=True)
     async def try_acquire(self) -> H | None:
         """Returns the grant if the lock is free, or None if another client holds it or waits for it. A
         cancelled call leaves no grant behind."""

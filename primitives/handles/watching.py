@@ -11,6 +11,7 @@ from typing_extensions import TypeForm
 
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel
 from quorate.primitives.handles.lasting import PATIENCE, Patience
+from quorate.primitives.handles.marks import WAIT, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import (
@@ -191,6 +192,7 @@ class Watch(Generic[V]):
         if isinstance(self._stream, _FollowingPort):
             self._stream.follow_name()
 
+    @single_request(WAIT)
     def take(self) -> Event[V] | None:
         """Returns the next event if it has arrived, otherwise None, as in another thread than the client's.
         Only after the listing.

@@ -13,8 +13,8 @@ from typing import Final
 
 import trio
 
+from quorate.primitives.handles.marks import READ_AND_WAIT, WAIT
 from quorate.router.blocking.calls import Call
-from quorate.router.blocking.order import LOOK, WAIT
 from quorate.router.client.driver import ClientDriver
 from quorate.router.client.overdue import Overdue
 
@@ -39,7 +39,9 @@ class CallTimeout:
     def begin(self, call: Call) -> None:
         """Applies the timeout to a call that has none of its own."""
         is_limited = call.timeout is None and not call.outlasts_outages
-        may_hold_up = call.future is not None and call.turn is not None and call.turn.kind not in (WAIT, LOOK)
+        may_hold_up = (
+            call.future is not None and call.turn is not None and call.turn.kind not in (WAIT, READ_AND_WAIT)
+        )
         call.waiters = {call} if is_limited or may_hold_up else set()
         if is_limited:
             self._calls.add(call)

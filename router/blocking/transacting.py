@@ -8,6 +8,7 @@ from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any, Final, Generic, Never, ParamSpec, TypeVar, TypeVarTuple, overload
 
 from quorate.primitives.handles import holding
+from quorate.primitives.handles.marks import ALONE, READ
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
 from quorate.primitives.transactions import atomically
@@ -17,7 +18,7 @@ from quorate.primitives.transactions.atomically import StepResult
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.durations import Duration
 from quorate.router.blocking.calls import Call, check_timeout
-from quorate.router.blocking.order import ALONE, READ, Turn, turn_across_groups, turn_of
+from quorate.router.blocking.order import Turn, turn_across_groups, turn_of
 from quorate.router.blocking.remote import Remote, run_here
 from quorate.router.clocks import steady_seconds
 

@@ -162,11 +162,6 @@ def test_a_call_that_waits_for_others_holds_up_no_later_one(client):
     assert taking.result(GUARD_S) == 7
 
 
-def test_the_table_of_calls_that_overlap_names_only_methods_that_exist():
-    classes = [one for one in vars(quorate.blocking).values() if isinstance(one, type)]
-    assert order._KINDS.keys() <= {name for one in classes for name in dir(one)}
-
-
 def test_a_submitted_call_takes_its_arguments_as_they_are_at_the_call(client):
     entries, queue, reused = client.map("reused values"), client.queue("reused elements"), {"n": [0]}
 

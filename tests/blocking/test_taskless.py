@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +12,6 @@ import pytest
 import trio
 
 import quorate.blocking
-from quorate.router.blocking.taskless import PLAIN
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -45,7 +45,15 @@ def tasks(client):
     return names
 
 
-@pytest.mark.parametrize(("kind", "name"), sorted(one for one in PLAIN if one[1] != "release"))
+PLAIN = [
+    (kind, name)
+    for kind in ("Counter", "KeyLock", "Lock", "Log", "Map", "Queue", "Value", "WorkQueue")
+    for name, method in inspect.getmembers(getattr(quorate, kind))
+    if getattr(method, "is_taskless", False)
+]
+
+
+@pytest.mark.parametrize(("kind", "name"), PLAIN)
 def test_a_plain_call_starts_no_task(client, tasks, kind, name):
     opener = {"KeyLock": "map", "WorkQueue": "work_queue"}.get(kind, kind.lower())
     handle = getattr(client, opener)(f"plain {kind} {name}")

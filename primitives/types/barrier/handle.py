@@ -7,6 +7,7 @@ from typing import Any
 from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, ReadLevel, check_int64
 from quorate.primitives.handles.holding import RELEASED, Held
+from quorate.primitives.handles.marks import READ, WAIT, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.gate import PASSED
@@ -38,6 +39,7 @@ class Round(Held):
         super().__init__(port, ref, token, lease)
         self._waits = False
 
+    @single_request(WAIT)
     async def leave(self) -> None:
         """Leaves, and waits until all other parties have left or are lost. Raises SessionLost if the lease is
         lost. A cancelled call has left."""
@@ -111,6 +113,7 @@ class Barrier(Handle):
         config = None if parties is None else U64.pack(_check_parties(parties))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
 
+    @single_request(WAIT)
     async def wait(self) -> int:
         """Waits until all parties wait, and returns the arrival number: 0 for the first one, ``parties - 1``
         for the last. Use it to let one of them do what has to be done once.
@@ -123,6 +126,7 @@ class Barrier(Handle):
             raise BrokenBarrier(f"the barrier {self.name!r} is broken, or was reset")
         return int(PASSED.unpack(answer.result)[1])
 
+    @single_request(WAIT)
     async def enter(self) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
@@ -140,24 +144,29 @@ class Barrier(Handle):
         Handles that name this value or an earlier one keep working. Needs feature level 13."""
         await self._configure(Op.CONFIGURE, _check_parties(parties))
 
+    @single_request(WRITE)
     async def abort(self) -> None:
         """Breaks the barrier: all calls of :meth:`wait` raise BrokenBarrier until :meth:`reset`."""
         await self._port.command(self._ref, Op.ABORT, [])
 
+    @single_request(WRITE)
     async def reset(self) -> None:
         """Repairs the barrier. Calls that wait raise BrokenBarrier."""
         await self._port.command(self._ref, Op.RESET, [])
 
+    @single_request(READ)
     async def parties(self, *, read: ReadLevel | None = None) -> int | None:
         """Returns how many parties the barrier needs, or None if it does not exist."""
         state = await self._state(read)
         return None if state is None else int(state[0])
 
+    @single_request(READ)
     async def waiting(self, *, read: ReadLevel | None = None) -> int:
         """Returns how many calls of :meth:`wait` wait."""
         state = await self._state(read)
         return 0 if state is None else int(state[1])
 
+    @single_request(READ)
     async def broken(self, *, read: ReadLevel | None = None) -> bool:
         """Returns whether the barrier is broken."""
         state = await self._state(read)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, check_int64
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.public import publish
 from quorate.primitives.types.counter.machine import NUMBER, CounterMachine, Op, QueryOp
 
@@ -43,29 +44,35 @@ class Counter(Handle):
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read)
 
+    @single_request(READ, taskless=True)
     async def get(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number."""
         answer = await self._port.query(self._ref, QueryOp.GET, [], read=read or self._read)
         return 0 if answer is None else int(NUMBER.unpack(answer.result)[0])
 
+    @single_request(WRITE, taskless=True)
     async def set(self, n: int) -> int:
         """Sets the number and returns the revision of the change."""
         return (await self._port.command(self._ref, Op.SET, [check_int64(n, "n")])).revision
 
+    @single_request(WRITE, taskless=True)
     async def add(self, n: int) -> int:
         """Adds ``n``, which may be negative, and returns the new number. Raises OverflowRefused if it would
         not fit into 64 bits; the number is then unchanged."""
         answer = await self._port.command(self._ref, Op.ADD, [check_int64(n, "n")])
         return int(NUMBER.unpack(answer.result)[0])
 
+    @single_request(WRITE, taskless=True)
     async def increment(self) -> int:
         """Adds 1; see :meth:`add`."""
         return await self.add(1)
 
+    @single_request(WRITE, taskless=True)
     async def decrement(self) -> int:
         """Subtracts 1; see :meth:`add`."""
         return await self.add(-1)
 
+    @single_request(WRITE)
     async def get_and_add(self, n: int) -> int:
         """Adds ``n`` and returns the number before; see :meth:`add`."""
         return await self.add(n) - n

@@ -20,6 +20,7 @@ from quorate.primitives.handles.many import (
     query_all,
     several,
 )
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -98,10 +99,12 @@ class CounterMap(KeyedHandle):
         created, config = partitioning(partitions, pinned, self.PARTITIONS)
         super().__init__(port, namespace, name, partitions=created, config=config, read=read)
 
+    @single_request(READ)
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> int:
         """Returns the number of ``key``; 0 if it has no entry."""
         return await self._look(key, read) or 0
 
+    @single_request(READ)
     async def contains(self, key: Key, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has an entry, whose number may be 0."""
         return await self._look(key, read) is not None
@@ -125,12 +128,14 @@ class CounterMap(KeyedHandle):
             if number is not None
         }
 
+    @single_request(WRITE)
     async def set(self, key: Key, n: int) -> int:
         """Sets the number of ``key`` and returns the revision of the change."""
         data = encode_key(key)
         args = [data, check_int64(n, "n")]
         return (await self._port.command(self._ref, Op.SET, args, key=data)).revision
 
+    @single_request(WRITE)
     async def add(self, key: Key, n: int) -> int:
         """Adds ``n``, which may be negative, to the number of ``key`` and returns the sum. Raises
         OverflowRefused if it would not fit into 64 bits; the number is then unchanged."""
@@ -138,14 +143,17 @@ class CounterMap(KeyedHandle):
         answer = await self._port.command(self._ref, Op.ADD, [data, check_int64(n, "n")], key=data)
         return int(NUMBER.unpack(answer.result)[0])
 
+    @single_request(WRITE)
     async def increment(self, key: Key) -> int:
         """Adds 1; see :meth:`add`."""
         return await self.add(key, 1)
 
+    @single_request(WRITE)
     async def decrement(self, key: Key) -> int:
         """Subtracts 1; see :meth:`add`. The number may become negative, unlike with :meth:`discard`."""
         return await self.add(key, -1)
 
+    @single_request(WRITE)
     async def get_and_add(self, key: Key, n: int) -> int:
         """Adds ``n`` and returns the number before; see :meth:`add`."""
         return await self.add(key, n) - n
@@ -180,6 +188,7 @@ class CounterMap(KeyedHandle):
 
         await by_partition(self._port, self._ref, encoded, send, create=True)
 
+    @single_request(WRITE)
     async def discard(self, key: Key, n: int = 1) -> int:
         """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the
         entry when its number becomes 0. Returns how much it subtracted: 0 if the number was not above 0."""
@@ -189,6 +198,7 @@ class CounterMap(KeyedHandle):
         answer = await self._port.command(self._ref, Op.DISCARD, [data, n], key=data)
         return int(NUMBER.unpack(answer.result)[0])
 
+    @single_request(WRITE)
     async def remove(self, key: Key) -> int | None:
         """Removes the entry and returns its number, or None if there was no entry."""
         data = encode_key(key)

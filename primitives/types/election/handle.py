@@ -25,6 +25,7 @@ from quorate.primitives.handles.handle import (
 from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.lasting import Resumable
 from quorate.primitives.handles.many import Query, with_all_pages
+from quorate.primitives.handles.marks import READ, WAIT, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -249,6 +250,7 @@ class Election(WatchedHandle, Generic[V]):
         most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does."""
         return _Campaign(self, encode_data(self._codec, data))
 
+    @single_request(WAIT)
     async def stand(self, data: V | None = None) -> Term:
         """Campaigns without a block: waits until this client leads, and returns the term, which is held until
         it is released or lost. ``campaign`` is this and a block.
@@ -274,6 +276,7 @@ class Election(WatchedHandle, Generic[V]):
         not_in_transactions(self._port, "it may end several terms: use resign() of the term")
         return any([await term.release() for term in list(self._terms)])
 
+    @single_request(READ)
     async def leader(self, *, read: ReadLevel | None = None) -> Leadership[V] | None:
         """Returns the leader and its term, or None if there is no leader."""
         answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=read or self._read)

@@ -26,6 +26,7 @@ from quorate.primitives.handles.holding import Held
 from quorate.primitives.handles.keeping import Keeping
 from quorate.primitives.handles.lasting import PATIENCE, Patience, outlast
 from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.marks import READ, WAIT, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
@@ -134,6 +135,7 @@ class Membership(Held, Generic[V, M, R]):
         self.id: Final = id
         """The member's id."""
 
+    @single_request(WAIT)
     async def leave(self) -> bool:
         """Leaves the group at once, without a grace period; the same as :meth:`release`. Messages that wait
         for this member are not delivered."""
@@ -142,6 +144,7 @@ class Membership(Held, Generic[V, M, R]):
     async def _send_release(self) -> Answer:
         return await self._port.command(self._ref, Op.LEAVE, [self.token], carry_on=True)
 
+    @single_request(WRITE)
     async def update(self, metadata: V) -> None:
         """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
         :meth:`leave`, as the methods below do."""
@@ -150,6 +153,7 @@ class Membership(Held, Generic[V, M, R]):
     async def _update(self, encoded: bytes) -> None:
         self._check(await self._port.command(self._ref, Op.UPDATE, [self.token], encoded))
 
+    @single_request(WAIT)
     async def receive(self) -> Message[M]:
         """Waits for the next message to this member or to any, and returns it.
 
@@ -166,6 +170,7 @@ class Membership(Held, Generic[V, M, R]):
         client leaves. It needs no closing."""
         return _Messages(self)
 
+    @single_request(WRITE)
     async def acknowledge(self, message: Message[M], reply: R | None = None) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits."""
@@ -225,6 +230,7 @@ class Registration(Taking, Generic[V, M, R]):
         """Whether it is a member at this moment. Use it in a readiness check."""
         return self._error is None and self._membership is not None and self._membership.remaining() > 0
 
+    @single_request(WRITE)
     async def update(self, metadata: V) -> None:
         """Replaces the metadata, also for later joins. If the call is cancelled, a later join may undo it."""
         encoded = _encode(self._group._codec, metadata, "metadata")
@@ -237,6 +243,7 @@ class Registration(Taking, Generic[V, M, R]):
                 if not membership.lost:
                     return
 
+    @single_request(WAIT)
     async def receive(self) -> Message[M]:
         """Like :meth:`Membership.receive`, but goes on waiting after a lost session."""
         membership = None
@@ -249,6 +256,7 @@ class Registration(Taking, Generic[V, M, R]):
         """Iterates over the messages as :meth:`receive` returns them, until the block ends."""
         return _Messages(self)
 
+    @single_request(WRITE)
     async def acknowledge(self, message: Message[M], reply: R | None = None) -> bool:
         """Like :meth:`Membership.acknowledge`. Also returns False if the membership that received the message
         is lost. The message may then be delivered again."""
@@ -384,6 +392,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         self._messages: Final = codec_of(message_type)
         self._replies: Final = codec_of(reply_type)
 
+    @single_request(WAIT)
     async def join(
         self, id: Key, metadata: V | None = None, *, grace: Duration | None = None
     ) -> Membership[V, M, R]:
@@ -417,6 +426,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
                         pass
         return membership
 
+    @single_request(WRITE)
     async def try_join(
         self, id: Key, metadata: V | None = None, *, grace: Duration | None = None
     ) -> Membership[V, M, R] | None:
@@ -450,6 +460,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         :meth:`Map.cached`."""
         return Caching(self, self.watch)
 
+    @single_request(READ)
     async def member(self, id: Key, *, read: ReadLevel | None = None) -> Member[V] | None:
         """Returns a member, or None if there is none with that id."""
         key = encode_key(id)
@@ -472,11 +483,13 @@ class Group(WatchedHandle, Generic[V, M, R]):
         """Like :meth:`members`."""
         return self.members()
 
+    @single_request(WRITE)
     async def forget(self, id: Key) -> bool:
         """Removes a lost member before its grace period ends. Returns False if it is present, or no
         member."""
         return (await self._port.command(self._ref, Op.FORGET, [encode_key(id)])).code == Code.OK
 
+    @single_request(WAIT)
     async def send(self, id: Key, value: M) -> Reply[R] | None:
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
         None if there is no such member, or if it leaves before.
@@ -490,6 +503,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         )
         return None if answer.code != Code.OK else self._reply(answer)
 
+    @single_request(WAIT)
     async def send_any(self, value: M) -> Reply[R]:
         """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
         that has waited longest, and to another one if that leaves before it acknowledges. Waits if there is
@@ -503,6 +517,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         id, reply = acknowledged(answer.result)
         return Reply(read_key(id), self._replies.read(reply))
 
+    @single_request(WAIT)
     async def send_all(self, value: M) -> list[Reply[R]]:
         """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
         the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time may

@@ -9,6 +9,7 @@ from typing import Final
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, check_int64
+from quorate.primitives.handles.marks import WAIT, single_request
 from quorate.primitives.public import publish
 from quorate.primitives.types.id_generator.machine import BLOCK_MAX, IdGeneratorMachine, Op, QueryOp
 from quorate.primitives.wire.records import U64
@@ -97,6 +98,7 @@ class IdGenerator(Handle):
         self._blocks.append(block)
         self._left += len(block)
 
+    @single_request(WAIT)
     async def take(self, count: int) -> range:
         """Returns ``count`` consecutive ids, which are higher than those of all calls that ended
         before, apart from blocks that clients have fetched. Always waits for the cluster."""

@@ -12,6 +12,7 @@ from quorate.primitives.handles.forms import Sought
 from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import ReadLevel, check_revision
 from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, refuse_revision_of_missing
 from quorate.primitives.handles.values import PLAIN, D, V
 from quorate.primitives.handles.watch import BUFFER_BYTES
@@ -121,6 +122,7 @@ class Kv(PinnedHandle[V]):
     async def get(
         self, key: Key, default: D, *, revision: int | None = None, read: ReadLevel | None = None
     ) -> V | D: ...
+    @single_request(READ)
     async def get(
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None
     ) -> Any:
@@ -134,6 +136,7 @@ class Kv(PinnedHandle[V]):
             raise entry.value.named(what, "put another value, or remove the entry")
         return entry.value
 
+    @single_request(READ)
     async def entry(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None
     ) -> KvEntry[V] | None:
@@ -145,26 +148,31 @@ class Kv(PinnedHandle[V]):
             refuse_revision_of_missing(self._ref, revision)
         return None if answer is None or answer.code != Code.OK else entry_of(self._codec, answer.result)
 
+    @single_request(READ)
     async def contains(self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has an entry, or had one at ``revision``."""
         return await self.entry(key, revision=revision, read=read) is not None
 
+    @single_request(WRITE)
     async def put(self, key: Key, value: V, *, lease: Numbered | int | None = None) -> int:
         """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
         entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
         ended."""
         return (await self.transact([], [Put(key, value, lease)])).revision
 
+    @single_request(WRITE)
     async def put_if_absent(self, key: Key, value: V, *, lease: Numbered | int | None = None) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return (await self.transact([Check(key, exists=False)], [Put(key, value, lease)])).held
 
+    @single_request(WRITE)
     async def replace(
         self, key: Key, value: V, *, revision: int, lease: Numbered | int | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
         return (await self.transact([Check(key, revision=revision)], [Put(key, value, lease)])).held
 
+    @single_request(WRITE)
     async def remove(self, key: Key, *, revision: int | None = None) -> bool:
         """Removes the entry if there is one, with ``revision`` only if it still has that. Returns whether it
         did."""
@@ -402,6 +410,7 @@ class Kv(PinnedHandle[V]):
         later. None: only :meth:`compact` removes revisions."""
         await self._port.command(self._ref, Op.KEEP, [to_ttl_ms(seconds, "seconds")])
 
+    @single_request(READ)
     async def history(self, *, read: ReadLevel | None = None) -> KvHistory:
         """Returns which revisions can be read."""
         answer = await self._port.query(self._ref, QueryOp.OLDEST, [], read=read or self._read)

@@ -12,6 +12,7 @@ from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import LINEARIZABLE, Cancellable, LeaseState, ReadLevel, check_revision
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.marks import READ, single_request
 from quorate.primitives.public import publish
 from quorate.primitives.types.etcd.handle_lease_endings import wait_for_kv_lease
 from quorate.primitives.types.kv.machine import Op, QueryOp
@@ -144,6 +145,7 @@ class KvLease(Held):
             await beforehand(self._port, partial(wait_for_kv_lease, query, self.token))
         return answer
 
+    @single_request(READ)
     async def info(self, *, read: ReadLevel | None = None) -> LeaseInfo | None:
         """Returns how long the lease lasts, or None if it has ended."""
         answer = await self._port.query(self._ref, QueryOp.LEASE, [self.token], read=read or LINEARIZABLE)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, check_int64
+from quorate.primitives.handles.marks import WAIT, WRITE, single_request
 from quorate.primitives.public import publish
 from quorate.primitives.types.latch.machine import LatchMachine, Op, QueryOp
 from quorate.primitives.wire.records import U64
@@ -57,12 +58,14 @@ class Latch(Handle):
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
         self._first = count or 1
 
+    @single_request(WRITE)
     async def count_down(self, n: int = 1) -> int:
         """Lowers the count by ``n``, but not below 0, and returns what is left. At 0, all waiting calls
         return."""
         answer = await self._port.command(self._ref, Op.COUNT_DOWN, [_checked(n, "n", 1)])
         return int(U64.unpack(answer.result)[0])
 
+    @single_request(WAIT)
     async def wait(self) -> None:
         """Waits until the count is 0.
 
@@ -83,6 +86,7 @@ class Latch(Handle):
         Handles that name this value or an earlier one keep working. Needs feature level 13."""
         await self._configure(Op.CONFIGURE, _checked(count, "count", 1))
 
+    @single_request(WRITE)
     async def reset(self, count: int | None = None) -> None:
         """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
         await self._port.command(self._ref, Op.RESET, [] if count is None else [_checked(count, "count", 0)])

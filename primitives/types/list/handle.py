@@ -9,6 +9,7 @@ from quorate.primitives.handles.forms import Sought
 from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64
 from quorate.primitives.handles.many import Walk, encode_all, in_commands
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import PinnedHandle, Watch
@@ -76,11 +77,13 @@ class List(PinnedHandle[V]):
 
     __slots__ = ()
 
+    @single_request(WRITE)
     async def append(self, value: V) -> int:
         """Appends ``value`` and returns the revision of the change."""
         body = self._codec.encode(value)
         return (await self._port.command(self._ref, Op.APPEND, [len(body)], body)).revision
 
+    @single_request(WRITE)
     async def insert(self, index: int, value: V) -> int:
         """Inserts ``value`` before the element at ``index``, like a Python list, and returns the revision of
         the change."""
@@ -96,6 +99,7 @@ class List(PinnedHandle[V]):
         for part in in_commands(self._port, encoded, INSERT_MANY_MAX):
             await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
 
+    @single_request(READ)
     async def get(self, index: int, *, read: ReadLevel | None = None) -> V:
         """Returns the element at ``index``. Raises IndexError if there is none."""
         args = [check_int64(index, "index")]
@@ -108,6 +112,7 @@ class List(PinnedHandle[V]):
             raise value.named(what, "set another value, or pop it")
         return value
 
+    @single_request(WRITE)
     async def set(self, index: int, value: V) -> int:
         """Replaces the element at ``index`` and returns the revision of the change. Raises IndexError if
         there is none."""
@@ -117,6 +122,7 @@ class List(PinnedHandle[V]):
             raise self._no(index)
         return answer.revision
 
+    @single_request(WRITE)
     async def pop(self, index: int = -1) -> V:
         """Removes the element at ``index`` and returns it. Raises IndexError if there is none. An element
         whose bytes are not a valid value is removed, too, but Unreadable is raised."""

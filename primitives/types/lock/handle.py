@@ -26,6 +26,7 @@ from quorate.primitives.handles.handle import (
     together,
 )
 from quorate.primitives.handles.holding import Acquirer, Fence, Held, Holder
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
@@ -77,6 +78,8 @@ class Grant(Fence):
     ``async with grant:`` runs a block and then releases the lock; see :class:`Lock`. A grant can be entered
     once.
     """
+
+    _ALLOWS_TASKLESS = True
 
     WHAT = "the lock"
 
@@ -146,6 +149,8 @@ class Lock(Handle, Acquirer[Grant]):
     ```
     """
 
+    _ALLOWS_TASKLESS = True
+
     TYPE = LockMachine.TYPE
     NAME = LockMachine.NAME
 
@@ -194,6 +199,7 @@ class Lock(Handle, Acquirer[Grant]):
             return None
         return int(U64.unpack(answer.result)[0]), self._port.lease(self._ref)
 
+    @single_request(READ)
     async def holder(self, *, read: ReadLevel | None = None) -> Holder | None:
         """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""
         answer = await self._port.query(self._ref, QueryOp.HOLDER, [], read=read or self._read)
@@ -201,6 +207,7 @@ class Lock(Handle, Acquirer[Grant]):
             return None
         return Holder(*HOLDING.unpack(answer.result))
 
+    @single_request(READ)
     async def waiting(self, *, read: ReadLevel | None = None) -> int:
         """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
         ends."""
@@ -289,6 +296,7 @@ class HeldLocks(Held):
     def _called(self) -> str:
         return ", ".join(self.tokens)
 
+    @single_request(WRITE)
     async def release(self) -> bool:
         """If one lock is lost, releases the others.
 

@@ -25,6 +25,7 @@ from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int
 from quorate.primitives.handles.items import Turns
 from quorate.primitives.handles.lasting import outlast
 from quorate.primitives.handles.many import Source, Walk, encode_all, in_commands, several
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.handles.watching import PinnedHandle, Watch
@@ -388,6 +389,7 @@ class Log(PinnedHandle[V]):
 
     __slots__ = ()
 
+    @single_request(WRITE, taskless=True)
     async def append(self, value: V) -> int:
         """Appends an entry and returns its index."""
         encoded = self._codec.encode(value)
@@ -404,6 +406,7 @@ class Log(PinnedHandle[V]):
             indexes += range(start, start + len(part))
         return indexes
 
+    @single_request(READ, taskless=True)
     async def get(self, index: int, *, read: ReadLevel | None = None) -> LogEntry[V] | None:
         """Returns an entry, or None if it is removed or not there yet."""
         args = [_check_index(index), 1]
@@ -447,11 +450,13 @@ class Log(PinnedHandle[V]):
         """
         return _Following(self, _check_index(from_), _consumer(consumer))
 
+    @single_request(WRITE)
     async def save(self, consumer: str, next: int, *, back: bool = False) -> None:
         """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
         ``back`` is true: then the consumer gets entries again. Stop it first, or it overwrites this."""
         await self._port.command(self._ref, Op.SAVE, [_consumer(consumer), _check_index(next), back])
 
+    @single_request(READ)
     async def saved(self, consumer: str, *, read: ReadLevel | None = None) -> int | None:
         """Returns the saved position of a consumer, or None if there is no such consumer."""
         args = [_consumer(consumer)]
@@ -468,6 +473,7 @@ class Log(PinnedHandle[V]):
             read=read or self._read,
         )
 
+    @single_request(WRITE)
     async def forget(self, consumer: str) -> bool:
         """Removes a consumer. Returns False if there is none of this name."""
         return (await self._port.command(self._ref, Op.FORGET, [_consumer(consumer)])).code == Code.OK
@@ -490,6 +496,7 @@ class Log(PinnedHandle[V]):
         age_ms = 0 if age is None else _check_limit(to_ms(age, "age"))
         await self._port.command(self._ref, Op.RETAIN, [*limits, age_ms])
 
+    @single_request(READ)
     async def info(self, *, read: ReadLevel | None = None) -> LogInfo:
         """Returns where the log begins and ends, its size and its limits."""
         return _info(await self._port.query(self._ref, QueryOp.INFO, [], read=read or self._read))

@@ -9,6 +9,7 @@ from typing import Any
 from quorate.primitives.errors import Code, UpgradeNeeded
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
 from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -101,6 +102,7 @@ class Machine(WatchedHandle):
         config = self._class.encode() if self._class else None
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
 
+    @single_request(WRITE)
     async def call(self, command: str, *arguments: Value) -> Any:
         """Runs the command with this name, and returns its result.
 
@@ -111,6 +113,7 @@ class Machine(WatchedHandle):
         answer = await self._port.command(self._ref, Op.CALL, args, encode_arguments(arguments))
         return read_value(answer.result)
 
+    @single_request(READ)
     async def ask(
         self, query: str, *arguments: Value, read: ReadLevel | None = None, auto_upgrade: bool = False
     ) -> Any:
@@ -147,6 +150,7 @@ class Machine(WatchedHandle):
         :meth:`drop`, it needs feature level 15 and the right ``admin``."""
         return Walk(self._port, self._ref, QueryOp.FAILED, read_failed, values=True, read=read or self._read)
 
+    @single_request(WRITE)
     async def retry(self, id: int) -> bool:
         """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
         no failed call has this id. If it fails again, it is kept, and this raises its error."""

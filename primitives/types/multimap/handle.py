@@ -23,6 +23,7 @@ from quorate.primitives.handles.many import (
     send_many,
     several,
 )
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
@@ -188,6 +189,7 @@ class Multimap(WatchedHandle, Generic[V]):
         answer = await self._port.query(self._ref, QueryOp.COUNT, [data], key=data, read=read or self._read)
         return 0 if answer is None else int(U64.unpack(answer.result)[0])
 
+    @single_request(READ)
     async def contains(self, key: Key, value: V, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has ``value``."""
         data, sought, level = encode_key(key), Sought(self._codec, value, normal=True), read or self._read
@@ -246,10 +248,12 @@ class Multimap(WatchedHandle, Generic[V]):
         answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], body, key=data, read=level)
         return answer is not None and answer.code == Code.OK
 
+    @single_request(READ)
     async def contains_key(self, key: Key, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has any value."""
         return await self.count(key, read=read) > 0
 
+    @single_request(WRITE)
     async def put(self, key: Key, value: V) -> bool:
         """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes."""

@@ -11,6 +11,7 @@ from quorate.primitives.handles.callers import OpenBlocks
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, ReadLevel, check_int64
 from quorate.primitives.handles.holding import Acquirer, Fence
 from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.marks import READ, WAIT, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.permits import GRANT
@@ -140,6 +141,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         self._first: Final = permits or 1
         self._blocks = OpenBlocks()
 
+    @single_request(WAIT)
     async def acquire(self, permits: int = 1) -> Permit:
         """Waits until this many permits are free and no earlier call waits for some, and takes them.
 
@@ -152,6 +154,7 @@ class Semaphore(Handle, Acquirer[Permit]):
             raise TooFewPermits(f"the semaphore {self.name!r} has fewer than {permits} permits in all")
         return permit
 
+    @single_request(WRITE)
     async def try_acquire(self, permits: int = 1) -> Permit | None:
         """Takes this many permits, or returns None if fewer are free or other calls wait. A cancelled call
         leaves no grant behind."""
@@ -200,10 +203,12 @@ class Semaphore(Handle, Acquirer[Permit]):
         number = _count(permits)
         await self._call(lambda: self._port.command(self._ref, Op.RESIZE, [number]))
 
+    @single_request(READ)
     async def available(self, *, read: ReadLevel | None = None) -> int:
         """Returns how many permits are free."""
         return (await self.counts(read=read)).available
 
+    @single_request(READ)
     async def counts(self, *, read: ReadLevel | None = None) -> PermitCounts:
         """Returns the numbers of all permits, of free ones, and of calls that wait."""
         answer = await self._call(

@@ -55,6 +55,8 @@ class SortedMap(Map[V]):
     ```
     """
 
+    _ALLOWS_TASKLESS = False
+
     TYPE = SortedMapMachine.TYPE
     NAME = SortedMapMachine.NAME
     PARTITIONS = 0

@@ -12,6 +12,7 @@ from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
 from quorate.primitives.handles.holding import BoundEntries
 from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -138,6 +139,7 @@ class Tree(WatchedHandle, Generic[V]):
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec)
         self._bound: Final = BoundEntries()
 
+    @single_request(WRITE)
     async def create(
         self,
         path: str,
@@ -205,6 +207,7 @@ class Tree(WatchedHandle, Generic[V]):
     async def get(self, path: str, default: None = None, *, read: ReadLevel | None = None) -> V | None: ...
     @overload
     async def get(self, path: str, default: D, *, read: ReadLevel | None = None) -> V | D: ...
+    @single_request(READ)
     async def get(self, path: str, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
         are not a valid value."""
@@ -216,15 +219,18 @@ class Tree(WatchedHandle, Generic[V]):
             raise entry.value.named(what, "set another value, or remove the node")
         return entry.value
 
+    @single_request(READ)
     async def entry(self, path: str, *, read: ReadLevel | None = None) -> Entry[V] | None:
         """Returns the value of a node with its revisions, or None if there is no such node."""
         answer = await self._port.query(self._ref, QueryOp.GET, [_node(path)], read=read or self._read)
         return None if answer is None or answer.code != Code.OK else entry_of_row(self._codec, answer.result)
 
+    @single_request(READ)
     async def contains(self, path: str, *, read: ReadLevel | None = None) -> bool:
         """Returns whether the node exists."""
         return await self.entry(path, read=read) is not None
 
+    @single_request(WRITE)
     async def set(self, path: str, value: V, *, revision: int | None = None) -> int | None:
         """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
         value still has it. Returns None if nothing was changed. The node's session stays."""

@@ -10,6 +10,7 @@ from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.handles.forms import Sought
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_revision
+from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, D, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import PinnedHandle, Watch
@@ -90,6 +91,7 @@ class Value(PinnedHandle[V]):
     async def get(self, default: None = None, *, read: ReadLevel | None = None) -> V | None: ...
     @overload
     async def get(self, default: D, *, read: ReadLevel | None = None) -> V | D: ...
+    @single_request(READ, taskless=True)
     async def get(self, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are not a
         valid value."""
@@ -101,6 +103,7 @@ class Value(PinnedHandle[V]):
             raise value.named(f"the content of the value {self.name!r}", "set it anew, or unset it")
         return value
 
+    @single_request(READ, taskless=True)
     async def entry(self, *, read: ReadLevel | None = None) -> Entry[V] | None:
         """Returns the value with its revisions and expiry, or None if it is unset."""
         answer = await self._port.query(self._ref, QueryOp.GET, [], read=read or self._read)
@@ -115,6 +118,7 @@ class Value(PinnedHandle[V]):
         answer = await self._port.query(self._ref, QueryOp.HAS_REVISION, [check_revision(revision)])
         return revision == 0 if answer is None else answer.code == Code.OK
 
+    @single_request(WRITE, taskless=True)
     async def set(self, value: V, *, ttl: Duration | None = None) -> int:
         """Sets the value and returns its new revision."""
         return (await self._set(value, ttl, 0)).revision
@@ -129,6 +133,7 @@ class Value(PinnedHandle[V]):
     ) -> V | None: ...
     @overload
     async def get_and_set(self, value: V, default: D, *, ttl: Duration | None = None) -> V | D: ...
+    @single_request(WRITE)
     async def get_and_set(self, value: V, default: Any = None, *, ttl: Duration | None = None) -> Any:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
         bytes were not a valid value, the new one is still set, and Unreadable is raised."""
@@ -140,6 +145,7 @@ class Value(PinnedHandle[V]):
             raise replaced.named(f"the previous content of the value {self.name!r}", "the new one is set")
         return replaced
 
+    @single_request(WRITE, taskless=True)
     async def replace(self, value: V, *, revision: int, ttl: Duration | None = None) -> bool:
         """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
         answer = await self._set(value, ttl, Flag.IF_REVISION, check_revision(revision))
@@ -200,6 +206,7 @@ class Value(PinnedHandle[V]):
             if await self.replace(new, revision=0 if entry is None else entry.revision, ttl=ttl):
                 return new
 
+    @single_request(WRITE)
     async def unset(self, *, revision: int | None = None) -> bool:
         """Unsets the value; with ``revision``, only if the value still has it. Returns whether it did."""
         expected = 0 if revision is None else check_revision(revision)

@@ -82,10 +82,10 @@ def decode_state_head(value: bytes) -> StateHead:
     return StateHead(version, applied, revision, log_time_ms, decode_slots(value[_HEAD.size :]))
 
 
-def encode_state_end(rows: int, encoded: bytes) -> bytes:
+def encode_state_end(rows: int, digest: bytes) -> bytes:
     """Encodes the trailer of a group's backup, which is the value of its last row. The trailer has the number
-    of data ``rows``, and a hash of ``encoded``, the bytes of all these rows."""
-    return _END.pack(rows, xxhash.xxh3_128_digest(encoded))
+    of data ``rows``, and the ``digest`` of the bytes of all these rows."""
+    return _END.pack(rows, digest)
 
 
 def decode_state_end(value: bytes) -> tuple[int, bytes]:
@@ -131,7 +131,7 @@ class _Transfer:
             pair = next(self._walk, None)
             if pair is None:
                 self._walk = None  # Frees the cursor.
-                buffer += encode_row(b"", _END.pack(self._rows, self._digest.digest()))
+                buffer += encode_row(b"", encode_state_end(self._rows, self._digest.digest()))
             else:
                 row = encode_row(*pair)
                 self._digest.update(row)

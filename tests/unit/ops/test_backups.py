@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import trio
+import xxhash
 
 import quorate
 from quorate.ops.backups import restoring, saving
@@ -242,7 +243,7 @@ def write_backup(
             writer.add(Kind.GROUP, group.to_bytes(4, "big") + head)
             rows = encode_row(b"key", value) * 2
             writer.add(Kind.ROWS, rows)
-            writer.add(Kind.GROUP_END, encode_state_end(2, rows))
+            writer.add(Kind.GROUP_END, encode_state_end(2, xxhash.xxh3_128_digest(rows)))
         writer.end()
 
 

@@ -287,7 +287,11 @@ def test_the_chart_and_the_custom_resource_have_the_same_settings_of_nodes() -> 
     definition = yaml.safe_load((CHARTS / "quorate-controller" / "crds" / "clusters.yaml").read_text())
     schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     names = set(chart["properties"]["settings"]["properties"])
-    assert names == set(schema["properties"]["spec"]["properties"]["settings"]["properties"])
+    copies = schema["properties"]["spec"]["properties"]["settings"]["properties"]
+    assert names == set(copies)
+    for name, rules in chart["properties"]["settings"]["properties"].items():
+        for rule in ("minimum", "maximum", "pattern", "enum", "items"):
+            assert copies[name].get(rule) == rules.get(rule), (name, rule)
     assert names < {field.encode_name for field in msgspec.structs.fields(Options)}
 
 

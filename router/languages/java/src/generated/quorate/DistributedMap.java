@@ -1017,7 +1017,7 @@ public final class DistributedMap<K, V> {
         public Step<Map<K, V>> waitFor(Collection<? extends K> keys, Option... options) {
             return new Request(target, "/quorate.v1.MapService/WaitFor", Request.Mode.READ, options)
                 .putAll(2, k, keys)
-                .turn(Order.Turn.LOOK)
+                .turn(Order.Turn.READ_AND_WAIT)
                 .waiting()
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
         }
@@ -1034,7 +1034,7 @@ public final class DistributedMap<K, V> {
         public Step<Map<K, Entry<V>>> waitForChange(Map<K, Long> revisions, Option... options) {
             return new Request(target, "/quorate.v1.MapService/WaitForChange", Request.Mode.READ, options)
                 .putAll(2, Wire.ofKeyIntPair(k), revisions.entrySet())
-                .turn(Order.Turn.LOOK)
+                .turn(Order.Turn.READ_AND_WAIT)
                 .waiting()
                 .step(in -> in.dict(1, Wire.ofKeyEntryPair(k, v)));
         }

@@ -1433,7 +1433,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Map<K, V>> waitFor(Collection<? extends K> keys, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/WaitFor", Request.Mode.READ, options)
                 .putAll(2, k, keys)
-                .turn(Order.Turn.LOOK)
+                .turn(Order.Turn.READ_AND_WAIT)
                 .waiting()
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
         }
@@ -1450,7 +1450,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Map<K, Entry<V>>> waitForChange(Map<K, Long> revisions, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/WaitForChange", Request.Mode.READ, options)
                 .putAll(2, Wire.ofKeyIntPair(k), revisions.entrySet())
-                .turn(Order.Turn.LOOK)
+                .turn(Order.Turn.READ_AND_WAIT)
                 .waiting()
                 .step(in -> in.dict(1, Wire.ofKeyEntryPair(k, v)));
         }

@@ -51,7 +51,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     boolean hasBegun;
 
     Cursor(Request request, Function<Fields, T> read) {
-        this.request = request.checked().turn(Order.Turn.LOOK);
+        this.request = request.checked().turn(Order.Turn.READ_AND_WAIT);
         this.read = read;
     }
 

@@ -32,7 +32,7 @@ final class Following<T> extends Cursor<T> {
     @Override
     Request nextRequest() {
         if (needsBounds) {
-            var info = request.ofSameTarget(Wire.LOG_INFO).turn(Order.Turn.LOOK);
+            var info = request.ofSameTarget(Wire.LOG_INFO).turn(Order.Turn.READ_AND_WAIT);
             info.fields.put(Wire.INFO_READ, Wire.ofReadLevel(), ReadLevel.LINEARIZABLE);
             return info;
         }

@@ -16,8 +16,8 @@ import java.util.concurrent.Executor;
  * few threads for many requests would make only one call in each round trip.
  */
 final class Order {
-    /** What a call may overlap with. WAIT and LOOK begin like WRITE and READ, but hold up nothing. */
-    enum Turn { READ, WRITE, WAIT, LOOK, ALONE }
+    /** What a call may overlap with. WAIT and READ_AND_WAIT begin like WRITE and READ, but hold up nothing. */
+    enum Turn { READ, WRITE, WAIT, READ_AND_WAIT, ALONE }
 
     /** A call, or the beginning of a listing. */
     interface Entrant {
@@ -44,7 +44,7 @@ final class Order {
         boolean isAlone;
 
         void count(Request request, int change) {
-            if (request.turn == Turn.WAIT || request.turn == Turn.LOOK) return;
+            if (request.turn == Turn.WAIT || request.turn == Turn.READ_AND_WAIT) return;
             if (request.turn == Turn.ALONE) isAlone = change > 0;
             for (Object key : Arrays.asList(request.key, ALL)) {
                 var kind = new Kind(request.name, request.turn, key);
@@ -54,7 +54,7 @@ final class Order {
 
         boolean holdsUp(Request request) {
             if (isAlone || request.turn == Turn.ALONE) return !running.isEmpty();
-            var other = request.turn == Turn.READ || request.turn == Turn.LOOK ? Turn.WRITE : Turn.READ;
+            var other = request.turn == Turn.READ || request.turn == Turn.READ_AND_WAIT ? Turn.WRITE : Turn.READ;
             return running.containsKey(new Kind(request.name, other, request.key == null ? ALL : request.key))
                 || running.containsKey(new Kind(request.name, other, null));
         }
