@@ -12,18 +12,21 @@ State = Any
 """The state of a model: immutable and hashable."""
 States = tuple[State, ...]
 Step = Callable[[State], Sequence[State]]
-"""The possible states after a call; none if the call cannot have returned its result here."""
+"""A function that returns the possible states after a call, or no states if the call's result is impossible
+in the given state."""
 
 ABSENT: Final = ""
-"""The value of an empty cell. No frozen value is empty."""
+"""The value of an empty cell. ``freeze`` never returns an empty string, so this cannot clash with a real
+value."""
 
 
 class Effect(NamedTuple):
-    """The effect of a call.
+    """The effect of a call on a model's state, with hints for the search.
 
-    An unknown call is ``lazy`` if it can always be moved behind the next call that does not need it, or left
-    out. The search then tries it only where it is stuck. ``gives`` is the aspect of the state that the call
-    leads to, ``wants`` those in which it can be placed; None: any. The aspect of a state is its first part.
+    A call of unknown outcome is ``lazy`` if it can always be moved after the next call that does not need it,
+    or left out. The search then tries it only where it is stuck. The other hints refer to the first item of a
+    state: ``gives`` is that item after the call, and ``wants`` has the items with which the call can be
+    placed. None means any.
     """
 
     step: Step
@@ -31,11 +34,11 @@ class Effect(NamedTuple):
     wants: frozenset[Hashable] | None = None
     lazy: bool = True
     changes: bool = True
-    """Whether it can change the state, other than by revealing an unknown revision."""
+    """Whether the call can change the state, other than by revealing an unknown revision."""
     at_once: bool = False
-    """Whether the search may place it as soon as it can, without losing any order."""
+    """Whether the search may place the call as soon as it fits, without missing any valid order."""
     alike: bool = True
-    """Whether unknown calls with the same operation and arguments can stand for each other."""
+    """Whether calls of unknown outcome with the same operation and arguments are interchangeable."""
 
 
 class Model(Protocol):
@@ -44,23 +47,26 @@ class Model(Protocol):
     initial: State
 
     def hurries(self, state: State) -> bool:
-        """Whether probably only an unknown call leads further."""
+        """Returns whether the search should try calls of unknown outcome first, because probably only they
+        make progress from this state."""
         return False
 
     def effect(self, call: Call) -> Effect:
-        """The effect of a call: of a known one with its result, or of an unknown one if it takes effect."""
+        """Returns the effect of a call, consistent with its recorded result. If its outcome is unknown,
+        returns the effect that it has if it was applied."""
 
     def arrange(self, moves: list[Move]) -> list[Move]:
-        """Prepares the moves for the search. It may narrow when they took effect, and leave out some that
-        change no verdict."""
+        """Prepares the moves for the search. An override may narrow the intervals in which they took effect,
+        and omit moves that cannot change the verdict."""
         return moves
 
     def shown_order(self, moves: Sequence[Move]) -> Sequence[Move]:
-        """Moves whose order other calls have shown. Only needed where no revisions tell it."""
+        """Returns the moves whose order the results of other calls reveal, in that order. Used only if no
+        revisions give the order."""
         return ()
 
     def show(self, state: State) -> str:
-        """The state, for people."""
+        """Formats the state for display."""
         return str(state[0] if isinstance(state, tuple) else state)
 
 
@@ -75,18 +81,19 @@ class Move:
         self.step: Final = effect.step
         self.start = call.line
         self.end: int | None = None if call.is_unknown else call.end_line
-        """None: the order may leave it out."""
+        """The line by which the move took effect; None if the move may not have happened, so that an order
+        may omit it."""
         self.turn: int | None = None
-        """Its number among the moves whose order is known; None: its order is unknown."""
+        """The move's index among the moves whose order is known; None if its order is unknown."""
         self.rank: tuple[int, int] | None = None
-        """Its preferred place among overlapping moves; None: by its end."""
+        """A sort key for trying overlapping moves; None to sort by ``end``."""
 
     def __repr__(self) -> str:
         return f"<{self.call} {self.start}-{self.end}>"
 
 
 class Problem(NamedTuple):
-    """Moves of one object, or of one key of it."""
+    """The input of one search: the moves on one object, or on one of its keys."""
 
     initial: State
     musts: list[Move]
@@ -104,7 +111,7 @@ class BadResult(ValueError):
 
 
 def freeze(value: Any) -> str:
-    """The text of a value. Equal values have equal texts; 1, 1.0 and true differ."""
+    """Returns a value as canonical JSON text. Equal values have equal texts; 1, 1.0 and true differ."""
     return json.dumps(to_plain(value), ensure_ascii=False, sort_keys=True, separators=(",", ":"))
 
 
@@ -112,35 +119,37 @@ NULL: Final = freeze(None)
 
 
 def truth(call: Call) -> bool:
-    """The result of a call, which must be true or false. Raises BadResult."""
+    """Returns the result of a call, which must be true or false. Raises BadResult."""
     if not isinstance(call.result, bool):
         raise BadResult(call, "its result must be true or false")
     return call.result
 
 
 def number(call: Call, value: Any, what: str = "its result") -> int:
-    """The value, which must be an integer. Raises BadResult."""
+    """Returns ``value``, which must be an integer. Raises BadResult."""
     if isinstance(value, bool) or not isinstance(value, int):
         raise BadResult(call, f"{what} must be an integer")
     return value
 
 
 def revision(call: Call, *, result: bool = False) -> int | None:
-    """The revision at which a call took effect, if known. ``result``: its result is the revision."""
+    """Returns the revision at which a call took effect, or None if unknown. Pass ``result=True`` if the
+    call's result is its revision."""
     if call.position is not None or call.is_unknown or not result or call.result is None:
         return call.position
     return number(call, call.result)
 
 
 def frozen_list(call: Call, values: Any, what: str = "its result") -> tuple[str, ...]:
-    """The frozen values of a list. Raises BadResult."""
+    """Returns the items of a list as canonical JSON texts. Raises BadResult if ``values`` is not a list."""
     if not isinstance(values, list):
         raise BadResult(call, f"{what} must be an array")
     return tuple(map(freeze, values))
 
 
 def looks(is_true: Callable[[State], bool], *wants: Hashable) -> Effect:
-    """The effect of a query whose result is true of the state."""
+    """Returns the effect of a query: it changes nothing, and is possible only in states for which ``is_true``
+    holds."""
     return Effect(
         lambda state: (state,) if is_true(state) else (),
         None,
@@ -150,7 +159,8 @@ def looks(is_true: Callable[[State], bool], *wants: Hashable) -> Effect:
 
 
 def revised(change: Callable[[Any], Any], position: int | None) -> Step:
-    """Changes a state (content, revision); impossible where ``change`` gives None."""
+    """Returns a step that applies ``change`` to the content of a state (content, revision). The step is
+    impossible if ``change`` returns None, or if ``position`` is not above the state's revision."""
 
     def step(state: State) -> States:
         after = change(state[0])
@@ -179,15 +189,16 @@ def thins(call: Call, keeps: Callable[[Any], bool]) -> Effect:
 
 
 def wanting(*values: Hashable) -> frozenset[Hashable]:
-    """A value for :attr:`Effect.wants`."""
+    """Builds a value for :attr:`Effect.wants`."""
     return frozenset(values)
 
 
 def require(
     moves: Iterable[Move], given: Callable[[Call], list[str]], seen: Callable[[Call], list[str]]
 ) -> None:
-    """Gives an end to unknown calls that certainly took effect: those whose value only they can have written,
-    and another call returned. ``given``: the values that a call writes; ``seen``: those that it returned."""
+    """Sets an end for each call of unknown outcome that certainly took effect, because another call returned
+    a value that only this call can have written. The two functions give the values that a call writes and the
+    values that it returned."""
     givers: dict[str, list[Move]] = {}
     ends: dict[str, int] = {}
     for move in moves:
@@ -204,8 +215,8 @@ def require(
 
 
 def tighten(moves: Sequence[Move]) -> None:
-    """Narrows moves whose order is known: none began before its predecessor did, and none ended after its
-    successor had."""
+    """Narrows the intervals of moves whose order is known: no move starts before its predecessor starts, or
+    ends after its successor ends."""
     start = 0
     for turn, move in enumerate(moves):
         move.turn = turn
@@ -219,6 +230,6 @@ def tighten(moves: Sequence[Move]) -> None:
 
 
 def split(model: Model, moves: Sequence[Move]) -> Problem:
-    """The search problem of some moves."""
+    """Builds a search problem, separating the moves that must be placed from those that may be omitted."""
     musts = [move for move in moves if move.end is not None]
     return Problem(model.initial, musts, [move for move in moves if move.end is None], model.hurries)

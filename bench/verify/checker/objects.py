@@ -12,11 +12,11 @@ from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
 from quorate.bench.verify.checker.moves import Model, Move, Problem, State, freeze, split, tighten
 
 STATES_MAX: Final = 16
-"""The most states to follow if an order leaves several possible."""
+"""The maximum number of states to track when an order allows several."""
 
 
 class Part(NamedTuple):
-    """Calls judged together."""
+    """The calls on one object, or on one of its keys, that are checked together."""
 
     kind: str
     name: str
@@ -27,26 +27,27 @@ class Part(NamedTuple):
 
     @property
     def title(self) -> str:
-        """The name of the part, for people."""
+        """The part's name for display."""
         return f"{self.kind} {self.name}" + ("" if self.key is None else f" at {self.key}")
 
 
 class Finding(NamedTuple):
-    """The verdict of a check that needs no search: on weaker reads, on a watch, or on promises."""
+    """The verdict of a check that needs no search: of non-linearizable reads, of a watch, or of the times
+    promised by ``remaining()``."""
 
     title: str
     judged: int
     reason: str = ""
-    """Empty if there is no violation."""
+    """The description of the violation; empty if there is none."""
     call: Call | None = None
     """The call that shows the violation."""
     related: Sequence[Call] = ()
-    """The calls to show for it, in any order."""
+    """The calls to display with the violation, in any order."""
 
 
 def parts(calls: Sequence[Call]) -> Iterator[Part]:
-    """The parts of a history for which an order must exist. They leave out refused calls, queries of unknown
-    outcome, and weaker reads."""
+    """Yields the parts of a history that must each be linearizable. They omit failed calls, queries of
+    unknown outcome, and non-linearizable reads."""
     objects: dict[tuple[str, str], list[Call]] = {}
     for call in calls:
         if call.kind != "watch":
@@ -58,7 +59,7 @@ def parts(calls: Sequence[Call]) -> Iterator[Part]:
 
 
 def is_placed(call: Call) -> bool:
-    """Whether the call needs a place in the order."""
+    """Returns whether the linearization must consider this call."""
     if call.outcome == "fail" or call.read != "linearizable":
         return False
     return not (call.is_unknown and OPERATIONS[call.kind][call.op].is_query)
@@ -94,7 +95,7 @@ def place(call: Call) -> int | None:
 
 
 def trail(part: Part, order: Sequence[Call]) -> list[str]:
-    """The state after each call of an order, for people. Where several are possible, the first of them."""
+    """Formats the state after each call of an order. If several states are possible, uses the first."""
     states: list[State] = [part.model.initial]
     shown = []
     for call in order:

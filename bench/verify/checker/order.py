@@ -1,4 +1,4 @@
-"""The model of what has an order: sorted maps, and sorted sets as maps without values."""
+"""The model of sorted maps, and of sorted sets, which it treats as maps without values."""
 
 from __future__ import annotations
 
@@ -95,8 +95,9 @@ class OrderModel(Model):
         return Effect(remove)
 
     def _append(self, call: Call) -> Effect:
-        """Its key is new, and higher than those of the prefix that were returned before it began."""
-        if call.is_unknown:  # No caller has its key.
+        """Returns the effect of an ``append``. The returned key must be new, and higher than every key with
+        this prefix that was returned before the call began."""
+        if call.is_unknown:  # No caller learned the key, so no other call refers to it.
             return looks(lambda state: True)
         prefix, key = call.args[0], call.result
         if not isinstance(prefix, str) or not isinstance(key, str):
@@ -155,7 +156,7 @@ def _first(entry: tuple[bytes, str, str]) -> bytes:
 
 
 def _place(call: Call) -> bytes:
-    """The encoded key that a call is about."""
+    """Returns the call's key argument, encoded for sorting."""
     key: Any = from_plain(to_plain(call.args[0]))
     try:
         return encode_key(key)

@@ -1,7 +1,7 @@
 """Draws the history around a violation as one self-contained HTML page.
 
-Each process has a lane, and each call a bar. The numbers show the order that was found. The call that fits
-nowhere is red.
+Each process has a lane, and each call a bar. The numbers show the order that was found. The call that cannot
+be linearized is red.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ TOP: Final = 44
 LANE: Final = 58
 BAR: Final = 20
 EVENT: Final = 58
-"""The distance between two events in pixels. Their order counts here, not their time."""
+"""The distance between two events in pixels. Events are spaced evenly by their order, not by their time."""
 POINT: Final = 20
 CHARACTER: Final = 7.4
 """The width of a character in pixels; wide ones take twice as much."""
@@ -73,7 +73,8 @@ class _Bar(NamedTuple):
 
 
 def page(verdict: Verdict, judgement: Judgement | None, title: str) -> str:
-    """The page of a verdict, with a picture of one of its judgements. It ends with a newline."""
+    """Renders a verdict as an HTML page, with a picture of one of its judgements. The text ends with a
+    newline."""
     parts = [f"<h1>{escape(title)}: {verdict.outcome}</h1>"]
     kinds = [one.outcome for one in verdict.judgements]
     counts = ", ".join(f"{kinds.count(kind)} {kind}" for kind in dict.fromkeys(sorted(kinds)))
@@ -156,7 +157,7 @@ def _point(at: tuple[float, float], number: int) -> str:
 
 
 def _layout(window: Sequence[Call]) -> tuple[list[_Bar], list[str], float]:
-    """Bars in the order of their beginnings, the names of the lanes, and the width of it all."""
+    """Returns the bars in the order of their starts, the names of the lanes, and the total width."""
     lines = sorted({call.line for call in window} | {_end(call) or call.line for call in window})
     at = {line: LEFT + 12 + EVENT * place for place, line in enumerate(lines)}
     lanes = list(dict.fromkeys(call.process for call in window))
@@ -171,7 +172,8 @@ def _end(call: Call) -> int | None:
 
 
 def _points(bars: Sequence[_Bar], numbers: dict[int, int]) -> dict[int, tuple[float, float]]:
-    """By line, the point at which each call took effect: within its bar, and after all earlier calls."""
+    """Returns, for each call's line in the history, the point at which to draw its effect: within its bar,
+    and after all earlier calls."""
     points: dict[int, tuple[float, float]] = {}
     last = 0.0
     placed = [bar for bar in bars if bar.call.line in numbers]
@@ -201,7 +203,8 @@ def _lane(name: str, at: int, width: float) -> str:
 
 
 def _rooms(bars: Sequence[_Bar], width: float) -> dict[int, float]:
-    """By line, the room for each bar's label, up to the next bar in its lane."""
+    """Returns, for each call's line in the history, the width available for its label, up to the next bar in
+    its lane."""
     rooms = {}
     for bar in bars:
         later = [one.start for one in bars if one.lane == bar.lane and one.start > bar.start]
@@ -230,7 +233,7 @@ def _columns(text: str) -> int:
 
 
 def _cut(text: str, columns: int) -> str:
-    """The beginning of a text that fits."""
+    """Returns a prefix of the text that fits in ``columns`` columns."""
     while _columns(text) > columns:
         text = text[: len(text) - max((_columns(text) - columns) // 2, 1)]
     return text

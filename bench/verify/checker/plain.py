@@ -21,13 +21,14 @@ from quorate.bench.verify.checker.moves import (
 )
 
 ANY: Final = object()
-"""In place of a result: every result is right."""
+"""A special result of a model: any recorded result is accepted."""
 REFUSED: Final = object()
-"""In place of a result: the call fails in this state."""
+"""A special result of a model: the call is impossible in this state."""
 
 
 class PlainModel(Model):
-    """A state is the items of a dict. ``execute`` changes the dict, and returns the call's right result."""
+    """A state is the items of a dict. ``execute`` changes the dict, and returns the result that the call
+    should have."""
 
     initial: State = (frozenset(),)
 
@@ -56,7 +57,8 @@ def unknown(call: Call) -> BadResult:
 
 
 def by_key(call: Call, values: Any) -> dict[str, Any]:
-    """An object of a history, with frozen keys. Raises BadResult."""
+    """Returns a JSON object from a history as a dict whose keys are canonical JSON texts. Raises
+    BadResult."""
     if not isinstance(values, dict):
         raise BadResult(call, "it needs an object with a value for each key")
     return {freeze(key): value for key, value in values.items()}

@@ -1,11 +1,11 @@
-"""Judges the promise of ``remaining()``: nobody else is granted before the last time that it named, unless
-the holder has let go.
+"""Checks the promise of ``remaining()``: no other client gets the grant before the latest time that it
+promised, unless the holder has released it.
 
 This applies to locks, elections, semaphores, read-write locks and members of groups. An ``expire`` may have
 ``until_us``: the latest time that the grant's ``remaining()`` promised. No conflicting grant may return
-before that time, unless the holder has begun to release. So a holder that learns of its loss early keeps its
-time. The simulator and the runs with real processes record ``until_us`` for every lost grant, through
-``Recorder.follow``.
+before that time, unless the holder has begun to release. So the promise holds even if the holder learns of
+its loss early. The simulator and the runs with real processes record ``until_us`` for every lost grant,
+through ``Recorder.follow``.
 """
 
 from __future__ import annotations
@@ -37,19 +37,20 @@ class _Grant:
         self.token: Final = number(call, token, "the token")
         self.expiry: Call | None = None
         self.let_go = math.inf
-        """The line on which its holder began to release it."""
+        """The line of the history at which the holder began to release the grant."""
         self.downgraded = math.inf
 
     @property
     def until_us(self) -> float:
-        """Until when it is promised. Without an ``expire``, that is until its release."""
+        """The time until which the grant is promised. Without an ``expire``, it is infinite: the grant lasts
+        until its release."""
         if self.expiry is None:
             return math.inf
         until: int = self.expiry.extra.get("until_us", 0)
         return until
 
     def is_held(self, line: int, time_us: int) -> bool:
-        """Whether it is certainly still held at that line and time."""
+        """Returns whether the grant is certainly still held at this line of the history and this time."""
         return line < self.let_go and time_us < self.until_us
 
 

@@ -1,4 +1,4 @@
-"""Checks weaker reads.
+"""Checks reads whose consistency level is weaker than linearizable.
 
 Such a read may return an old state. The change that wrote this state
 
@@ -8,7 +8,7 @@ Such a read may return an old state. The change that wrote this state
 - for a stale read: nor than any change that ended ``bound_ms`` before the read began.
 
 A change is certainly older than another if its revision is lower, or if it ended before the other began. A
-read that may be right is never reported.
+read is reported only if it is certainly wrong.
 
 Reads of registers, entries, counters, elements, locks and leaderships are checked. Weaker reads of queues,
 lists, semaphores and of all keys are only counted.
@@ -28,11 +28,13 @@ from quorate.bench.verify.checker.objects import Finding, place
 
 END_OF_TIME: Final = 1 << 62
 _UNJUDGED: Final = ("queue", "list", "semaphore", "read_write_lock", "together")
-"""Kinds whose reads show more than one value."""
+"""Kinds of objects whose weaker reads are not checked, because their results depend on more than one
+value."""
 
 
 class _Change(NamedTuple):
-    """A change to ``value`` between two lines; None: the value is unknown."""
+    """A write of ``value`` that took effect between two lines of the history. ``value`` is None if it is
+    unknown."""
 
     call: Call | None
     value: str | None
@@ -77,7 +79,7 @@ class _Cell:
 
 
 def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
-    """The verdict on each object or key, and the number of reads that cannot be judged."""
+    """Returns the verdict on each object or key, and the number of weaker reads that cannot be checked."""
     cells: dict[tuple[str, str, str | None], _Cell] = {}
     unjudged = 0
     cleared: dict[tuple[str, str], list[_Change]] = {}
@@ -111,7 +113,7 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
 
 
 def _is_opaque(call: Call) -> bool:
-    """Whether the call keeps this check from following its object key by key."""
+    """Returns whether the call makes it impossible to check its object one key at a time."""
     kind = KINDS.get(call.kind)
     if kind is None or call.op == "clear":
         return False
@@ -124,8 +126,8 @@ def _change(call: Call, value: str | None, revision: int | None = None) -> _Chan
 
 
 def _shown(call: Call) -> str | None:
-    """The value that a read returned, ``ABSENT`` for none; None if the result does not tell. For changes:
-    ABSENT."""
+    """Returns the value that a read observed: ``ABSENT`` if there was no value, or None if the result does
+    not reveal it. For a call that is not a read, returns ``ABSENT``."""
     if not OPERATIONS[call.kind][call.op].is_query:
         return ABSENT
     result = call.result
@@ -213,8 +215,8 @@ def _judge(cell: _Cell, initial: str) -> Finding:
 
 
 def _least(read: Call, found: Sequence[_Change], acknowledged: _Acknowledged) -> _Change:
-    """The least that the read's client has seen from then on: the lowest revision and the earliest beginning
-    of the changes that the read may have returned."""
+    """Returns a lower bound on what the client has seen after this read: the lowest revision and the earliest
+    start among the changes that the read may have returned."""
     if read.read == "linearizable":
         floor = acknowledged.before(read.start_us)
         found = [change for change in found if not floor.is_above(change)] or found
@@ -225,7 +227,8 @@ def _least(read: Call, found: Sequence[_Change], acknowledged: _Acknowledged) ->
 
 
 def _session(call: Call) -> str:
-    """The client that must not read older states than it has seen."""
+    """Returns the name of the call's session. A session must never read an older state than it has already
+    seen."""
     return str(call.extra.get("session", call.process.partition("#")[0]))
 
 
@@ -261,14 +264,14 @@ class _Acknowledged:
         self._revisions: Final = sorted(change.revision for change in changes if change.revision is not None)
 
     def before(self, time_us: int) -> _Floor:
-        """The changes that ended before a time."""
+        """Returns the lower bound for a read that must include all changes that ended before ``time_us``."""
         floor = _Floor()
         floor.revision, floor.start, call = self._floors[bisect_left(self._ends, time_us)]
         floor.why = [] if call is None else [call]
         return floor
 
     def upto(self, revision: int) -> _Floor:
-        """All changes up to a revision."""
+        """Returns the lower bound for a read that must include all changes up to ``revision``."""
         floor = _Floor()
         at = bisect_right(self._revisions, revision)
         floor.revision = self._revisions[at - 1] if at else 0
@@ -282,7 +285,7 @@ def _wrong(
     acknowledged: _Acknowledged,
     by_value: dict[str | None, list[_Change]],
 ) -> tuple[str, list[Call]]:
-    """The violation of a read, and the calls that show it."""
+    """Returns why a read is wrong, and the calls that prove it. The reason is empty if the read is valid."""
     if None in by_value:
         found = [*found, *by_value[None]]
     if not found:

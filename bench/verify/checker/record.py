@@ -40,7 +40,8 @@ class History:
 
 
 class Recorder:
-    """Writes a history: passes each line, with its newline, to ``write``. ``now_us`` is the time.
+    """Writes a history by passing each line, with its newline, to ``write``. ``now_us`` returns the current
+    time in microseconds.
 
     Raises ValueError for anything that :func:`parse` would refuse: an unknown operation, a second open call
     of a process, a call after an unknown outcome, an end without a call.
@@ -55,7 +56,7 @@ class Recorder:
         self._ended: Final[set[str]] = set()
         self._lives: Final[dict[str, int]] = {}
         self._followed: Final[dict[tuple[str, str, int], Callable[[], float]]] = {}
-        """By kind, name and token: ``remaining`` of the grants that are still held."""
+        """The ``remaining`` function of each grant that is still held, by kind, name and token."""
         self._promised_us: Final[dict[tuple[str, str, int], int]] = {}
         self._last_us = 0
         self._line({"format": FORMAT, "version": VERSION, **metadata})
@@ -98,21 +99,23 @@ class Recorder:
         self._ended.add(process)
 
     def follow(self, kind: str, name: str, token: int, remaining: Callable[[], float]) -> None:
-        """Notes what a grant promises, now and after each result, until ``remaining`` returns 0. That returns
-        seconds of the history's clock."""
+        """Tracks the time until which a grant is promised. Calls ``remaining`` now and after each recorded
+        result, until it returns 0. ``remaining`` returns seconds on the history's clock."""
         self._followed[kind, name, token] = remaining
         self._note_promise((kind, name, token))
 
     def _note_promise(self, grant: tuple[str, str, int]) -> None:
         left_us = int(self._followed[grant]() * 1_000_000)
-        if left_us > 0:  # It was asked after the last event, so this is no later than what it promised.
+        # ``remaining`` was called after the last event, so this sum is no later than the time it promised.
+        if left_us > 0:
             self._promised_us[grant] = max(self._promised_us.get(grant, 0), self._last_us + left_us)
         else:
             del self._followed[grant]
 
     def expire(self, kind: str, name: str, token: int, *, lets_go: bool = False) -> None:
         """Records that the grant with this token may be lost at any time from now on, because its lease was
-        not renewed. A followed grant still has the time that it promised, unless its holder ``lets_go``."""
+        not renewed. For a grant tracked by ``follow``, also records the promised time, unless ``lets_go``
+        says that its holder gives it up."""
         process = self.fresh(f"lease {name} {token}")
         self._followed.pop((kind, name, token), None)
         until_us = self._promised_us.pop((kind, name, token), None)

@@ -1,4 +1,5 @@
-"""Searches an order of calls, by Wing and Gong (1993) with the improvements of Lowe (2017).
+"""Searches for a linearization of calls, using the algorithm of Wing and Gong (1993) with the improvements of
+Lowe (2017).
 
 A doubly linked list has the beginnings and ends of all calls that are not placed. Every call that begins
 before the first end in the list may be next. The search remembers configurations (the placed calls and the
@@ -6,9 +7,9 @@ state) that failed. Calls of unknown outcome never end: they are placed where th
 unknown calls with the same effect, the earliest is placed first. A configuration is no better than one with
 the same known calls and fewer unknown ones.
 
-The search also places a read as soon as it fits, keeps a value that is still to be read and cannot come
-again, and tries unknown calls only where it is stuck. Revisions, tokens and deliveries narrow when a change
-can have happened.
+The search also places a read as soon as it fits, never overwrites a value that is still to be read and cannot
+be written again, and tries unknown calls only where it is stuck. Revisions, tokens and deliveries narrow when
+a change can have happened.
 """
 
 from __future__ import annotations
@@ -23,25 +24,27 @@ from quorate.bench.verify.checker.moves import Move, Problem, State, freeze
 CHECK_EVERY: Final = 1024
 """The number of steps between reads of the clock."""
 CONFIGURATION_BYTES: Final = 350
-"""The memory of a remembered configuration, without its state and its unknown calls."""
+"""The bytes that a remembered configuration uses, not counting its state and its set of unknown calls."""
 
 
 class Found(NamedTuple):
     """The result of a search."""
 
     order: list[Move]
-    """All known moves, with the unknown ones that took effect; or the longest order found."""
+    """The order found: all moves of known outcome, plus those of unknown outcome that took effect. If there
+    is no complete order, the longest partial one."""
     blocked: Move | None
-    """The move that cannot follow that order; None: there is an order of all."""
+    """The move that cannot follow ``order``; None if ``order`` is complete."""
     undecided: str | None
     """The limit that stopped the search, or None."""
     state: State
-    """The state after that order."""
+    """The state after the moves in ``order``."""
     configurations: int
 
 
 class _Class:
-    """Unknown moves with the same effect, in the order of their beginnings. ``low`` is their first bit."""
+    """Moves of unknown outcome with the same effect, sorted by start. ``low`` is the group's first bit in the
+    bit set of used moves."""
 
     __slots__ = ("gives", "is_lazy", "low", "mask", "moves", "wants")
 
@@ -55,7 +58,7 @@ class _Class:
 
 
 class _Unknowns:
-    """Unknown moves, and the choice of those worth trying."""
+    """Holds the moves of unknown outcome, and selects those that are worth trying."""
 
     def __init__(self, mays: Sequence[Move]) -> None:
         groups: dict[object, list[Move]] = {}
@@ -76,8 +79,8 @@ class _Unknowns:
                 self._giving.setdefault(one.gives, []).append(one)
 
     def choices(self, illegal: Sequence[Move], used: int, before: int) -> Iterator[tuple[Move, int]]:
-        """Unknown moves that began before line ``before`` and may allow one of ``illegal``, each with its
-        bit."""
+        """Yields the moves of unknown outcome that began before line ``before`` and may make one of the
+        ``illegal`` moves possible. Each comes with its bit for the set ``used``."""
         for one in (*self._eager, *self._helpful(illegal)):
             at = (used & one.mask).bit_count()
             if at < len(one.moves) and one.moves[at].start < before:
@@ -106,7 +109,8 @@ class _Unknowns:
 
 
 class _Lines:
-    """The linked list: node 2i is the beginning of move i, node 2i + 1 its end."""
+    """A doubly linked list of the starts and ends of unplaced moves. Node 2i is the start of move i, and node
+    2i + 1 is its end."""
 
     def __init__(self, musts: Sequence[Move]) -> None:
         self.moves: Final = sorted(musts, key=lambda move: (move.start, move.end or 0))
@@ -123,7 +127,8 @@ class _Lines:
         return ((move.end or 0) if node & 1 else move.start, node & 1, node)
 
     def candidates(self) -> tuple[list[int], Move | None]:
-        """The moves that may be next, and the one whose end excludes all others."""
+        """Returns the indexes of the moves that may be placed next, and the move with the earliest end, which
+        rules out every move that starts later."""
         following = self._next
         found: list[int] = []
         node = following[self._head]
@@ -156,9 +161,10 @@ class _Lines:
 
 
 class _Needs:
-    """Aspects of the state that the remaining moves need, and how often these can still arise.
+    """Counts the values (first items of a state) that the remaining moves need, and the moves that can still
+    produce each value.
 
-    An order cannot succeed if it leaves such an aspect and no move brings it back.
+    An order cannot succeed if it overwrites a needed value and no move can restore it.
     """
 
     def __init__(self, problem: Problem) -> None:
@@ -181,7 +187,8 @@ class _Needs:
             self._wanted[wanted] = self._wanted.get(wanted, 0) + by
 
     def forbids(self, move: Move, before: State, after: State) -> bool:
-        """Whether placing the move would leave an aspect that is still needed."""
+        """Returns whether placing the move would overwrite a value that is still needed and cannot be
+        restored."""
         left = before[0]
         if after[0] == left or self._givers.get(left):
             return False
@@ -191,7 +198,7 @@ class _Needs:
 
 
 class _Frame(NamedTuple):
-    """A configuration on the path to the present one."""
+    """A frame of the search stack: a configuration on the path to the current one."""
 
     options: Iterator[tuple[Move, int, int, State]]
     state: State
@@ -201,7 +208,7 @@ class _Frame(NamedTuple):
 
 
 class Search:
-    """One search. ``is_over`` tells whether time is up."""
+    """One search for a linearization. ``is_over`` returns True when the time is up."""
 
     def __init__(self, problem: Problem, is_over: Callable[[], bool], memory_bytes: int) -> None:
         self._lines: Final = _Lines(problem.musts)
@@ -221,7 +228,7 @@ class Search:
         self._best_left = len(problem.musts) + 1
 
     def run(self) -> Found:
-        """Searches."""
+        """Runs the search until it finds an order, proves that none exists, or reaches a limit."""
         left = len(self._lines.moves)
         frames = [_Frame(self._options(self._initial, 0), self._initial, 0, 0, 0)]
         steps = 0
@@ -258,7 +265,8 @@ class Search:
         return Found(self._placed, None, None, frames[-1].state, len(self._seen))
 
     def _options(self, state: State, used: int) -> Iterator[tuple[Move, int, int, State]]:
-        """The moves that may be next, each with its number or -1, its bit or 0, and the state after it."""
+        """Yields each move that may be next, with its index (-1 if its outcome is unknown), its bit for the
+        set ``used`` (0 if its outcome is known), and the state after it."""
         found, first = self._lines.candidates()
         moves = self._lines.moves
         illegal = []
@@ -273,7 +281,8 @@ class Search:
             elif (not move.effect.changes and states[0] == state) or (
                 move.effect.at_once and len(states) == 1
             ):
-                # It never changes the state, so place it at once.
+                # This move never changes the state, or is marked ``at_once``, so place it without trying
+                # alternatives.
                 yield move, at, 0, states[0]
                 return
             else:
@@ -297,7 +306,8 @@ class Search:
                     yield move, -1, bit, after
 
     def _is_new(self, low: int, mask: int, used: int, state: State) -> bool:
-        """Whether neither this configuration nor a better one was seen before. Remembers it."""
+        """Records the configuration, and returns whether it is new. It is not new if it was seen before with
+        the same unknown calls, or a subset of them."""
         key = (low, mask, state)
         known = self._seen.get(key)
         if known is None:
@@ -329,7 +339,7 @@ class Search:
         return 1
 
     def _note(self, state: State, left: int) -> None:
-        """Notes the present order if it is the longest so far."""
+        """Records the current order if it is the longest so far."""
         if left < self._best_left:
             self._best_left = left
             self._best = Found(list(self._placed), self._lines.candidates()[1], None, state, 0)
@@ -344,7 +354,8 @@ class Search:
 
 
 def _with(low: int, mask: int, at: int) -> tuple[int, int]:
-    """Adds move ``at`` to a set: all moves below ``low``, and those in ``mask``, counted from there."""
+    """Adds a move's index to a set stored as (``low``, ``mask``). The set has all indexes below ``low``, and
+    ``low + i`` for each bit i of ``mask``."""
     mask |= 1 << (at - low)
     if mask & 1:
         ones = (~mask & (mask + 1)).bit_length() - 1
@@ -353,6 +364,6 @@ def _with(low: int, mask: int, at: int) -> tuple[int, int]:
 
 
 def search(problem: Problem, seconds: float, memory_mb: float) -> Found:
-    """Searches an order, within limits of time and memory."""
+    """Searches for a linearization, within limits of time and memory."""
     until = monotonic() + seconds
     return Search(problem, lambda: monotonic() > until, int(memory_mb * (1 << 20))).run()

@@ -23,16 +23,17 @@ class Access:
     ended_ms: int | None
     """None: the caller got no answer."""
     reads: Mapping[str, int]
-    """The version of each key that it only read."""
+    """The version of each key that the call read but did not write."""
     writes: Mapping[str, int]
-    """The version that it gave to each key."""
+    """The version that the call wrote to each key."""
 
     def __str__(self) -> str:
         return f"{self.label} [{self.begun_ms}-{self.ended_ms}] read {self.reads}, wrote {self.writes}"
 
 
 _Point = tuple[str | None, int, int]
-"""A point in the order of a key, or of real time (None). Points keep the number of edges linear."""
+"""A point in the version order of a key, or in real time if the key is None. Linking calls through such
+points keeps the number of edges linear."""
 
 
 def _bounds(call: Access) -> Iterator[tuple[_Point, _Point | None]]:

@@ -1,7 +1,7 @@
-"""Finds the first result in a history that leaves no order.
+"""Finds the first result that makes a history non-linearizable.
 
-If a history has an order, so has each beginning of it, with the open calls as unknown ones. So the first
-wrong result is found by bisection.
+If a history is linearizable, so is each prefix of it, with the open calls treated as calls of unknown
+outcome. So the first wrong result is found by bisection.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from quorate.bench.verify.checker.search import Found
 
 
 def cut(part: Part, line: int) -> Part:
-    """The part as known at a line of the history."""
+    """Returns the part as it was known at a line of the history. Calls that were still open there have an
+    unknown outcome."""
     calls = []
     for call in part.calls:
         if call.line >= line:
@@ -27,7 +28,7 @@ def cut(part: Part, line: int) -> Part:
 
 
 def opened(call: Call) -> Call:
-    """The call as known before it ended."""
+    """Returns a copy of the call as it was before it ended, without its outcome."""
     return Call(
         call.process,
         call.start_us,
@@ -42,9 +43,10 @@ def opened(call: Call) -> Call:
 
 
 def first_wrong(part: Part, judge: Callable[[Part], Found]) -> tuple[Call, Found] | None:
-    """The call whose result first leaves no order, and the search result without that.
+    """Returns the first call whose result makes the part non-linearizable, and the search result for the
+    history before that result.
 
-    ``part`` has no order. Returns None if a search reached its limits.
+    ``part`` must be non-linearizable. Returns None if a search reached its limits.
     """
     ended = sorted((call for call in part.calls if not call.is_unknown), key=lambda call: call.end_line or 0)
     low, high = 0, len(ended) - 1

@@ -18,28 +18,29 @@ from quorate.bench.verify.checker.moves import Effect, Model, Move, State, freez
 from quorate.bench.verify.checker.plain import ANY, REFUSED
 
 _ENDED: Final = 3
-"""In place of a stage: the call is withdrawn, or has lost its session."""
+"""A special stage number: the call was withdrawn, or has lost its session."""
 
 
 class StagedModel(Model):
-    """A state is the JSON of the object's fields, and the next stage of each call that is under way."""
+    """A state is the JSON of the object's fields, and the next stage of each call in progress."""
 
     EMPTY: ClassVar[dict[str, Any]]
     """The fields of a new object."""
     WAITS: ClassVar[tuple[str, ...]] = ()
     """Operations with two stages."""
     HOLDS: ClassVar[tuple[str, ...]] = ()
-    """Operations that :meth:`abandon` knows."""
+    """Operations that :meth:`abandon` handles, because they may leave a waiter or a grant behind."""
 
     def __init__(self) -> None:
         self.initial: State = (json.dumps(self.EMPTY), frozenset())
 
     def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
-        """Changes the fields by one stage. Returns the right result, ANY or REFUSED."""
+        """Applies one stage of the call to the object's fields. Returns the expected result, ANY or
+        REFUSED."""
         raise NotImplementedError
 
     def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
-        """Changes the fields as a call of unknown outcome is withdrawn, or loses its session."""
+        """Updates the object's fields when a call of unknown outcome is withdrawn, or loses its session."""
         raise NotImplementedError
 
     def arrange(self, moves: list[Move]) -> list[Move]:
@@ -76,7 +77,8 @@ class StagedModel(Model):
 
 
 def _agrees(right: Any, result: Any) -> bool:
-    """Whether the result is right. Its objects may have further fields."""
+    """Returns whether the recorded result matches the expected one. Recorded objects may have extra
+    fields."""
     if isinstance(right, dict) and isinstance(result, dict):
         return all(name in result and _agrees(value, result[name]) for name, value in right.items())
     if isinstance(right, list) and isinstance(result, list):
@@ -92,5 +94,6 @@ def token_of(call: Call) -> int:
 
 
 def shown(token: int) -> Any:
-    """The values that a query may return for a result of :func:`token_of`."""
+    """Returns the value that a query must report for a result of :func:`token_of`: the token itself, or ANY
+    if it is unknown."""
     return token if token > 0 else ANY

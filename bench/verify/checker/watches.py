@@ -47,7 +47,7 @@ KEYED: Final = {*CONTENTS, *LOSSES}
 
 
 _At = tuple[int, int, str]
-"""Partition, revision and key."""
+"""The partition, revision and key that identify an event."""
 
 
 class _Watch:
@@ -63,11 +63,11 @@ class _Watch:
         """The frozen key, if only one is watched."""
         self.is_pinned: Final = opened.extra.get("pinned") is True
         self.delivered: list[Event] = []
-        """All events except listed ones."""
+        """All delivered events, except those of the initial listing."""
         self.events: list[Event] = []
         """The events that are changes."""
         self.reached: dict[int, int] = {}
-        """By partition, the revision up to which the watch is complete."""
+        """For each partition, the revision up to which the watch claims to have delivered everything."""
         self.losses: list[int] = []
         """For each event that may be missing from the record, how many of ``delivered`` came before it."""
 
@@ -135,7 +135,8 @@ class _Facts:
         self.deliveries: Final[dict[tuple[int, int, str], Event]] = {}
         """By partition, revision and key, the event as first delivered."""
         self._known: Final[dict[int, int]] = {}
-        """By the line of each of these events' calls, the line of the first delivery to any watch."""
+        """For each event in ``deliveries``, keyed by the line of its call: the earliest line at which any
+        watch received the event."""
         for watch in watches:
             for event in watch.events:
                 first = self.deliveries.setdefault((event.partition, *event.place), event)
@@ -171,7 +172,7 @@ class _Facts:
                 yield found
 
     def check(self, watch: _Watch) -> None:
-        """Raises _Violation."""
+        """Checks one watch against the known facts. Raises _Violation."""
         last: dict[int, Event] = {}
         seen: set[tuple[int, int, str]] = set()
         for event in watch.delivered:
@@ -277,8 +278,9 @@ def _only_partition(watches: Sequence[_Watch]) -> int | None:
 
 
 def _gap(watch: _Watch, missing: Iterable[_At]) -> _At | None:
-    """The first missing event, or None. Each ``next`` of unknown outcome excuses one event between those
-    delivered before and after it; if several fit, the one that must come first."""
+    """Returns the first missing event that has no excuse, or None. Each ``next`` of unknown outcome excuses
+    one missing event between the events delivered before and after that call. If several qualify, it excuses
+    the one that must come first."""
     waiting = sorted((*_between(watch, at), at) for at in missing) if watch.losses else []
     if not waiting:
         return next(iter(missing), None)
@@ -290,7 +292,7 @@ def _gap(watch: _Watch, missing: Iterable[_At]) -> _At | None:
 
 
 def _between(watch: _Watch, at: _At) -> tuple[int, int]:
-    """The place of a missing event among the delivered ones: after at least, and at most, how many."""
+    """Returns the minimum and the maximum number of delivered events that can precede a missing event."""
     partition, revision, _ = at
     least, most = 0, len(watch.delivered)
     for passed, event in enumerate(watch.delivered):

@@ -1,1 +1,2 @@
-"""Compares Quorate's etcd API with a real etcd: single requests, and trials of size, crowd and outage."""
+"""Compares Quorate's etcd API with a real etcd: with single requests, and with trials of large data, high
+concurrency and outages."""

@@ -1,4 +1,4 @@
-"""Requests to a new server whose answers are easily got wrong."""
+"""Corner-case requests for a new server, which an implementation can easily answer wrongly."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _step(kind: str, key: bytes, **more: Any) -> Fields:
 
 
 def cases() -> Iterator[Request]:
-    """The requests. They leave the revision 15, and a few keys."""
+    """Yields all corner-case requests. They leave the server at revision 15, with a few keys."""
     yield _range(b"a")
     yield _put(b"a", b"1")
     yield _delete(_ABSENT)
@@ -57,7 +57,7 @@ def cases() -> Iterator[Request]:
 
 
 def _leases() -> Iterator[Request]:
-    yield _grant(70, 1)  # A short time to live is raised.
+    yield _grant(70, 1)  # The server raises a very short TTL to its minimum.
     yield _revoke(70)
     yield _grant(71, 600)
     yield _grant(71, 600)
@@ -68,7 +68,7 @@ def _leases() -> Iterator[Request]:
     yield _put(b"l", lease=79)
     for number in range(3):
         yield _put(b"l%d" % number, lease=71)
-    yield _revoke(71)  # All three end at one revision.
+    yield _revoke(71)  # All three keys are deleted in one revision.
     yield _revoke(71)
     yield _revoke(-72)
     yield Request(f"{_LEASE}LeaseTimeToLive", "LeaseTimeToLive", {"ID": 71, "keys": True})
@@ -131,13 +131,13 @@ def _revisions() -> Iterator[Request]:
 
 
 def dialogue(revision: int) -> Iterator[tuple[Fields, int]]:
-    """Requests on a stream of watches, each with the number of its answers. ``revision``: the present one,
-    and 12 is the oldest that can be read."""
+    """Yields requests for a watch stream, each with the number of responses to expect. ``revision`` is the
+    current revision; the oldest readable revision must be 12."""
     yield {"create_request": {"key": b"w", "range_end": b"x"}}, 1
     yield {"progress_request": {}}, 1
-    yield {"create_request": {"key": b"w", "start_revision": 5}}, 2  # It is compacted.
+    yield {"create_request": {"key": b"w", "start_revision": 5}}, 2  # This start revision is compacted.
     yield {"create_request": {"key": b"w", "start_revision": revision + 1000}}, 1
-    yield {"create_request": {"key": b"w", "watch_id": 2}}, 1  # There is one with this number.
+    yield {"create_request": {"key": b"w", "watch_id": 2}}, 1  # A watch with this id already exists.
     yield {"create_request": {"key": b"w", "range_end": b"a"}}, 1
     yield {"cancel_request": {"watch_id": 0}}, 1
     yield {"create_request": {"key": b"w", "watch_id": 9}}, 1

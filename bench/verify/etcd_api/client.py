@@ -22,12 +22,12 @@ _WIDE_WINDOW_BYTES: Final = 1 << 30
 
 
 class Answer(NamedTuple):
-    """How a call ended."""
+    """The result of a gRPC call: its status, error text and response message."""
 
     status: int
-    """0: it succeeded."""
+    """The gRPC status code; 0 means success."""
     text: str
-    """Why it failed."""
+    """The error message, if the call failed."""
     message: bytes
 
 
@@ -37,7 +37,8 @@ class EtcdConnection:
     def __init__(
         self, address: str, seconds: float = 10.0, *, tls: ssl.SSLContext | None = None, token: str = ""
     ) -> None:
-        """``seconds``: the longest time without news. ``token``: what ``Authenticate`` has answered."""
+        """``seconds`` is the timeout of each wait for the server. ``token`` is the token that
+        ``Authenticate`` returned."""
         host, _, port = address.rpartition(":")
         self._authority: Final = address
         self._token: Final = token
@@ -56,7 +57,8 @@ class EtcdConnection:
         self._push()
 
     def widen(self) -> None:
-        """Lets the server send without waiting for this client, as gRPC's own clients do on a fast link."""
+        """Enlarges the HTTP/2 flow-control windows, so that the server need not wait for this client. gRPC's
+        own clients do this on a fast link."""
         self._http.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: _WIDE_WINDOW_BYTES})
         self._http.increment_flow_control_window(_WIDE_WINDOW_BYTES)
         self._push()
@@ -70,7 +72,8 @@ class EtcdConnection:
         self._socket.close()
 
     def _push(self) -> None:
-        """Sends what is due. It reads while it cannot send, since the server may be waiting for that."""
+        """Sends all pending data. Reads while the socket is not writable, since the server may be blocked
+        until this client reads."""
         while unsent := memoryview(self._http.data_to_send()):
             while unsent:
                 readable, writable, _ = select.select([self._socket], [self._socket], [], self._seconds)
@@ -124,12 +127,12 @@ class EtcdConnection:
                 self.receive()
 
     def is_silent(self, seconds: float) -> bool:
-        """Whether nothing arrives for so long."""
+        """Returns whether no data arrives within ``seconds``."""
         return not select.select([self._socket], [], [], seconds)[0]
 
     def receive(self) -> None:
-        """Waits for the next events, and gives each to its stream, whichever one is being read. Raises
-        TimeoutError, and ConnectionError if the server is gone."""
+        """Waits for the next HTTP/2 events, and passes each to its own stream. Raises TimeoutError, or
+        ConnectionError if the server has closed the connection."""
         self._read()
         self._push()
 
@@ -148,7 +151,7 @@ class EtcdConnection:
 
 
 class Stream:
-    """A call under way."""
+    """A gRPC call in progress."""
 
     def __init__(self, connection: EtcdConnection, number: int) -> None:
         self._connection: Final = connection
@@ -189,7 +192,7 @@ class Stream:
             self._connection.receive()
 
     def take(self, event: h2.events.Event) -> None:
-        """Takes an event of this stream."""
+        """Handles an HTTP/2 event of this stream."""
         if isinstance(event, h2.events.DataReceived):
             self._data.extend(event.data or b"")
         elif isinstance(event, (h2.events.ResponseReceived, h2.events.TrailersReceived)):

@@ -15,17 +15,17 @@ from quorate.shards.frontends.etcd.wire.messages import Fields, encode
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 DIALOGUE: Final = "Dialogue"
-"""In place of a message's name: several watches on one stream, see :func:`dialogue`."""
+"""A special request name that stands for several watches on one stream; see :func:`dialogue`."""
 SETTLE_S: Final = 0.05
-"""After so long a silence, a watch asks for its progress."""
+"""After this many seconds without a response, a watch sends a progress request."""
 WATCH_EACH: Final = 25
-"""So many requests lie between two watches."""
+"""The number of random requests between two watches."""
 _UNDEFINED: Final = ("cluster_id", "member_id", "raft_term")
 """Fields of headers that differ between clusters."""
 
 
 class Difference(NamedTuple):
-    """Two servers answer a request differently."""
+    """A request that two servers answer differently, with both answers."""
 
     number: int
     request: Any
@@ -34,14 +34,15 @@ class Difference(NamedTuple):
 
 
 def plain(message: Any) -> Any:
-    """An answer without the fields that have no defined value."""
+    """Returns an answer without its empty fields and the header fields that differ between clusters."""
     if isinstance(message, dict):
         return {name: plain(value) for name, value in message.items() if name not in _UNDEFINED and value}
     return [plain(one) for one in message] if isinstance(message, list) else message
 
 
 def narrowed(expected: Any, got: Any) -> tuple[str, Any, Any]:
-    """The smallest part that has all differences of two answers: its path, and its value in each."""
+    """Finds the smallest nested part that contains all differences between two answers. Returns its path and
+    its value in each answer."""
     places: Iterable[Any] = ()
     if isinstance(expected, dict) and isinstance(got, dict) and expected.keys() == got.keys():
         places = expected
@@ -55,12 +56,13 @@ def narrowed(expected: Any, got: Any) -> tuple[str, Any, Any]:
 
 
 def ask(server: EtcdConnection, request: Request) -> Any:
-    """A server's answer to a request: what it says, or code and text of its refusal."""
+    """Sends a request. Returns the normalized response, or [status, error text] if the call failed."""
     status, text, data = server.call(request.path, request.encode())
     if status:
         return [status, text]
     answer = fields_of(f"{request.name}Response", data)
-    if request.name == "LeaseTimeToLive":  # Time passes, and etcd lists keys in no order.
+    # The remaining TTL depends on timing, and etcd lists the keys in arbitrary order.
+    if request.name == "LeaseTimeToLive":
         answer.update(TTL=answer["TTL"] > 0, keys=sorted(answer["keys"]))
     if request.name == "LeaseLeases":
         answer["leases"] = sorted(lease["ID"] for lease in answer["leases"])
@@ -68,8 +70,8 @@ def ask(server: EtcdConnection, request: Request) -> Any:
 
 
 def watch(server: EtcdConnection, request: Fields, revision: int) -> Any:
-    """The events of a watch up to a revision, and how it ended. Servers do not tell progress while a watch
-    is behind. So it asks whenever nothing more comes."""
+    """Runs a watch up to ``revision``, and returns its events and how it ended. Servers ignore progress
+    requests while a watch is catching up, so this sends one whenever the stream is silent."""
     stream = server.begin(WATCH)
     stream.send(encode("WatchRequest", {"create_request": request}))
     events: list[Any] = []
@@ -85,12 +87,13 @@ def watch(server: EtcdConnection, request: Fields, revision: int) -> Any:
 
 
 def converse(server: EtcdConnection, steps: Iterable[tuple[Fields, int]]) -> Any:
-    """The answers on a stream of watches: ``steps`` has requests, and how many answers each has."""
+    """Sends requests on one watch stream, and returns the responses. ``steps`` has each request with its
+    number of expected responses."""
     stream = server.begin(WATCH)
     last: Fields = {}
 
     def ask_again() -> None:
-        if "progress_request" in last:  # No answer means that some watch was behind.
+        if "progress_request" in last:  # The server ignores a progress request while a watch is catching up.
             stream.send(encode("WatchRequest", last))
 
     answers = stream.messages(SETTLE_S, ask_again)
@@ -110,7 +113,7 @@ class Exchanged(NamedTuple):
 
     request: Request
     revision: int
-    """The present one, as far as the client knew."""
+    """The current revision when the request was sent, as far as the client knew."""
     answer: Any
 
 
@@ -145,7 +148,7 @@ def conversation(server: EtcdConnection, seed: int, count: int) -> Iterator[Exch
 
 
 def compare(seen: Iterable[Exchanged], got: EtcdConnection) -> Iterator[Difference]:
-    """Sends the requests of a conversation to another new server, too. Yields what differs."""
+    """Replays the requests of a recorded conversation against another new server. Yields the differences."""
     for number, (request, revision, expected) in enumerate(seen):
         answer = answer_of(got, request, revision)
         if answer != expected:

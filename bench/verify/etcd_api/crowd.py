@@ -1,4 +1,4 @@
-"""Trials of crowds: many watches, calls and renewals on one connection."""
+"""Trials of high concurrency: many watches, calls and lease renewals on one connection."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ _SILENCE_S: Final = 15.0
 
 
 def _tally(outcomes: Iterable[Any]) -> list[tuple[str, int]]:
-    """How often each outcome occurs, in no matter which order."""
+    """Counts how often each outcome occurs, regardless of order."""
     return sorted(Counter(map(repr, outcomes)).items())
 
 
 def watches_of_one_stream(scene: Scene) -> Observations:
-    """Each watch of a stream goes on after large events, and after others were cancelled."""
+    """Each watch of a stream continues after large events, and after other watches are cancelled."""
     count = scene.pick("watches", 10, 20, 50)
     puts, size = scene.pick("puts and bytes", (1, 1_200_000), (4, 1_200_000), (30, 200_000), (200, 20_000))
     watches = Watches(scene)
@@ -36,7 +36,7 @@ def watches_of_one_stream(scene: Scene) -> Observations:
 
 
 def watches_that_catch_up(scene: Scene) -> Observations:
-    """Many watches begin in the past, on several streams, while keys go on changing."""
+    """Many watches begin in the past, on several streams, while keys keep changing."""
     count, size = scene.pick("changes and bytes", (30, 2000), (60, 30_000), (1100, 8))
     puts = [scene.begin("Put", key=scene.key(0), value=bytes(size)) for _ in range(count)]
     revisions = sorted(put.answer().header.revision for put in puts)
@@ -51,7 +51,8 @@ def watches_that_catch_up(scene: Scene) -> Observations:
 
 
 def watcher_that_pauses(scene: Scene) -> Observations:
-    """A client reads nothing while much changes. Others are served meanwhile, and it misses no event."""
+    """A client stops reading during many changes. Other clients are served meanwhile, and the paused client
+    misses no event."""
     count, size = scene.pick("keys and bytes", (12, 100_000), (3000, 1000), (120, 100_000))
     with EtcdConnection(scene.address, PATIENCE_S) as client:
         paused, reading = Watches(scene.beside(client)), Watches(scene)
@@ -65,7 +66,8 @@ def watcher_that_pauses(scene: Scene) -> Observations:
 
 
 def watches_of_other_keys(scene: Scene) -> Observations:
-    """Among many watches of keys and of overlapping ranges, a change reaches just those that it concerns."""
+    """With many watches on keys and overlapping ranges, a change reaches only the watches that cover its
+    key."""
     count, random = scene.pick("watches", 100, 1000, 2500), scene.random
     watches = Watches(scene)
     firsts = [random.randrange(count) for _ in range(50)]
@@ -77,7 +79,7 @@ def watches_of_other_keys(scene: Scene) -> Observations:
 
 
 def calls_at_once(scene: Scene) -> Observations:
-    """Many small calls are under way on one connection."""
+    """Many small calls run concurrently on one connection."""
     count = scene.pick("calls", 50, 130, 300, 1030)
     puts = [scene.begin("Put", key=scene.key(number), value=b"%d" % number) for number in range(count)]
     yield "revisions", digest(sorted(scene.relative(put.answer().header.revision) for put in puts))
@@ -91,7 +93,7 @@ def calls_at_once(scene: Scene) -> Observations:
 
 
 def large_calls_at_once(scene: Scene) -> Observations:
-    """Many large requests and answers are under way on one connection. One call's fault ends no other."""
+    """Many large calls run concurrently on one connection. An error in one call does not fail the others."""
     count, size = scene.pick("calls and bytes", (18, 70_000), (20, 1_000_000), (80, 1_000_000))
     value, calls = scene.value(size), []
     for number in range(min(count, 20)):
@@ -129,7 +131,8 @@ def waiters_of_one_lock(scene: Scene) -> Observations:
     waiting = [scene.begin("Lock", name=scene.key(0), lease=lease) for lease in leases]
     holders: list[int] = []
     while waiting and scene.until(lambda: any(call.stream.has_ended for call in waiting)):
-        scene.do("Range", **scene.all)  # A second holder gets time to show.
+        # This round trip gives a second holder, if there is one, time to appear.
+        scene.do("Range", **scene.all)
         served = [call for call in waiting if call.stream.has_ended]
         holders.append(len(served))
         for call in served:
@@ -140,7 +143,7 @@ def waiters_of_one_lock(scene: Scene) -> Observations:
 
 
 def compactions_beside_reads(scene: Scene) -> Observations:
-    """A read of the present is answered, whatever is compacted meanwhile."""
+    """A read at the current revision succeeds, regardless of concurrent compactions."""
     count, size = scene.pick("keys and bytes", (600, 1000), (3001, 500), (6000, 100))
     scene.fill(count, size)
     outcomes = []
@@ -161,7 +164,7 @@ def _without_headers(outcome: Any) -> Any:
 
 
 def compactions_beside_watches(scene: Scene) -> Observations:
-    """A compaction ends no watch that is up to date."""
+    """A compaction does not cancel a watch that is up to date."""
     count, size = scene.pick("keys and bytes", (300, 2000), (2000, 5000), (5001, 8))
     scene.fill(count, size)
     watches = Watches(scene)

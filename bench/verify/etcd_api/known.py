@@ -21,10 +21,11 @@ class Known(NamedTuple):
     """A documented difference."""
 
     row: str
-    """The first cell of its row, under "Limits" or "What differs from etcd"."""
+    """The first cell of the table row that documents the difference, under "Limits" or "What differs from
+    etcd"."""
     trial: str
     name: str
-    """That of the observation."""
+    """The name of the trial's observation that differs."""
     instead: Callable[[Mismatch], bool]
     """Whether Quorate's answer is the one that the row describes."""
 
@@ -54,7 +55,7 @@ KNOWN: Final = (
 
 
 def row_of(mismatch: Mismatch) -> str | None:
-    """The row that lists a difference, if one does."""
+    """Returns the row of ``docs/use/etcd.md`` that documents a mismatch, or None."""
     for known in KNOWN:
         if (known.trial, known.name) == (mismatch.trial, mismatch.name) and known.instead(mismatch):
             return known.row
@@ -62,6 +63,7 @@ def row_of(mismatch: Mismatch) -> str | None:
 
 
 def row_of_request(name: str, expected: Any, got: Any) -> str | None:
-    """The same for the answers to a random request."""
+    """Returns the row of ``docs/use/etcd.md`` that documents why the answers to a random request differ, or
+    None."""
     is_known = name == "Txn" and expected in _OF_RANGES and got in _OF_PUTS
     return "a transaction with two errors" if is_known else None

@@ -1,4 +1,5 @@
-"""Trials of what operators and their tools use: health checks, alarms, JSON and logins."""
+"""Trials of the features that operators and their tools use: health checks, alarms, the JSON gateway and
+logins."""
 
 from __future__ import annotations
 
@@ -82,7 +83,7 @@ def alarms(scene: Scene) -> Observations:
 
 
 def json_calls(scene: Scene) -> Observations:
-    """Large calls as JSON, and its errors."""
+    """Large calls through the JSON gateway, and the gateway's error responses."""
     key, value = _text(scene.key(0)), _text(scene.value(scene.pick("bytes", 70_000, 1_200_000)))
     yield "put", scene.http("/v3/kv/put", {"key": key, "value": value})[0]
     status, page = scene.http("/v3/kv/range", {"key": key})
@@ -116,13 +117,14 @@ def watch_over_websocket(scene: Scene) -> Observations:
 
 
 def _frame(request: Any) -> bytes:
-    """A frame of less than 126 bytes. Its mask is zero."""
+    """Encodes a request of less than 126 bytes as a WebSocket text frame with a zero mask."""
     data = json.dumps(request).encode()
     return bytes([_TEXT_FRAME, _MASKED | len(data), 0, 0, 0, 0]) + data
 
 
 def _result(source: BinaryIO) -> Any:
-    """The result in the next frame, without its header. It has less than 64 KiB."""
+    """Reads the next WebSocket frame, which must be smaller than 64 KiB. Returns its result without the
+    response header."""
     size = int.from_bytes(source.read(2)[1:], "big")
     result = json.loads(source.read(int.from_bytes(source.read(2), "big") if size == 126 else size))["result"]
     del result["header"]
@@ -140,7 +142,8 @@ def tokens_without_logins(scene: Scene) -> Observations:
 
 
 def logins(scene: Scene, system: System) -> Observations:
-    """Clients show their token under either name. Access control stays on."""
+    """Clients send their token as ``token`` or ``authorization`` metadata. This trial leaves access control
+    enabled."""
     key, password = scene.key(0), system.require_logins()
     scene.eventually(lambda: scene.verdict("Range", key=key) != "answered")
     yield "no token", scene.see("Put", key=key)

@@ -14,9 +14,9 @@ from quorate.shards.frontends.etcd.wire.messages import decode, encode
 
 _NEEDS_LEADER: Final = {"hasleader": "true"}
 _TTL_S: Final = 7
-"""Shorter than the outage of a majority."""
+"""A lease TTL that is shorter than the time for which the trial keeps a majority down."""
 _AT_ONCE_S: Final = 3.0
-"""For what a member answers alone."""
+"""The timeout for requests that a member can answer without a leader."""
 
 
 def _create(scene: Scene, number: int) -> int:
@@ -62,7 +62,8 @@ def majority_away(scene: Scene, system: System) -> Observations:
     patient.add(scene.all)
     strict.add(scene.all)
     kept, abandoned = scene.grant(_TTL_S), scene.grant(_TTL_S)
-    scene.do("Put", key=scene.key(0))  # Not with the kept lease, which etcd loses in some runs.
+    # This key does not use the ``kept`` lease, because etcd loses that lease in some runs.
+    scene.do("Put", key=scene.key(0))
     before = scene.do("Put", key=scene.key(1), lease=abandoned).header.revision
     strict.reach(before)
     yield "renewed before", renewals.renew([kept, abandoned])
@@ -117,7 +118,8 @@ def _without_leader(scene: Scene, late: Watches, revision: int) -> Observations:
 
 
 def leader_killed(scene: Scene, system: System) -> Observations:
-    """The leader is killed while a client of another member watches and renews. It stays away."""
+    """The leader is killed, and not restarted, while a client of another member watches keys and renews
+    leases."""
     watches = Watches(scene)
     watches.add(scene.all)
     leases = [scene.grant(_TTL_S) for _ in range(scene.pick("leases", 3, 30))]

@@ -1,4 +1,4 @@
-"""Keeps what etcd has answered, so that a node can be compared with it where there is no etcd."""
+"""Saves etcd's answers, so that a node can be compared with them on hosts without etcd."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from quorate.bench.verify.etcd_api.trials import Result
 
 
 class Recording(NamedTuple):
-    """A conversation with a new server, and then the short form of trials."""
+    """The requests and answers exchanged with a new server, and the results of the trials at their smallest
+    sizes."""
 
     seed: int
     exchanges: list[Exchanged]
@@ -21,14 +22,14 @@ class Recording(NamedTuple):
 
 
 def save(path: Path, recording: Recording) -> None:
-    """Writes a compressed file of Python's literals."""
+    """Writes a recording as a compressed file of Python literals."""
     exchanges = [(tuple(one.request), one.revision, one.answer) for one in recording.exchanges]
     text = repr((recording.seed, exchanges, [tuple(result) for result in recording.results]))
     path.write_bytes(gzip.compress(text.encode(), mtime=0))
 
 
 def load(path: Path) -> Recording:
-    """Reads such a file."""
+    """Reads a recording that :func:`save` wrote."""
     seed, exchanges, results = literal_eval(gzip.decompress(path.read_bytes()).decode())
     return Recording(
         seed,

@@ -1,4 +1,4 @@
-"""Random requests to etcd's interface, with few keys, so that they concern one another."""
+"""Random requests to the etcd API. They use few keys, so that they interact."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DEPTH_MAX: Final = 2
 
 
 def fields_of(kind: str, data: bytes) -> Fields:
-    """Decodes a message to plain values. It has all its fields; messages that were not sent are None."""
+    """Decodes a message to a dict with all its fields. Nested messages that were not sent are None."""
     return _fields(kind, decode(kind, data))
 
 
@@ -32,7 +32,7 @@ def _value(field: Field, message: Message) -> object:
 
 
 class Request(NamedTuple):
-    """A request."""
+    """A request to the etcd API: the gRPC method path, and the message's name and fields."""
 
     path: str
     name: str
@@ -50,7 +50,7 @@ class Requests:
     def __init__(self, seed: int) -> None:
         self._random: Final = Random(seed)
         self.revision = 1
-        """The present revision, as the last answer said."""
+        """The current revision, according to the last answer."""
 
     def next(self) -> Request:
         """The next request."""
@@ -85,7 +85,7 @@ class Requests:
         return self._random.choice(ENDS) if self._random.random() < 0.5 else b""
 
     def _revision(self) -> int:
-        """Mostly one that can be read."""
+        """Returns a random revision near the current one, which is usually readable."""
         return max(0, self.revision + self._random.choice((0, 0, 0, -1, -2, -3, -5, -8, -20, -60, 1, 5)))
 
     def _is(self, share: float) -> bool:
@@ -163,7 +163,8 @@ class Requests:
         return {f"request_{kind}": make()}
 
     def watch(self, oldest: int) -> Fields:
-        """A watch from a revision that can still be read, or just before."""
+        """Returns a random watch request. It starts at a readable revision, or just before the ``oldest``
+        readable one."""
         return {
             "key": self._key(),
             "range_end": self._end(),

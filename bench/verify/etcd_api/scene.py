@@ -17,9 +17,9 @@ Observations = Iterator[tuple[str, Any]]
 """A trial's named observations. The values depend neither on timing nor on the system."""
 Metadata = Mapping[str, str] | None
 PATIENCE_S: Final = 30.0
-"""The longest wait for something that a server owes, on a busy host."""
+"""The timeout for an expected response from a server. It allows for a busy host."""
 STEPS_MAX: Final = 128
-"""Of a transaction, by etcd's default."""
+"""etcd's default limit on the number of steps in a transaction."""
 _SERVICES: Final = {
     "KV": ("Range", "Put", "DeleteRange", "Txn", "Compact"),
     "Lease": ("LeaseGrant", "LeaseRevoke", "LeaseTimeToLive", "LeaseLeases", "LeaseKeepAlive"),
@@ -35,7 +35,7 @@ PATHS: Final = {
 }
 _FILL_BYTES: Final = 1 << 20
 _SHOWN: Final = 4
-"""Longer lists are summarized."""
+"""The longest list that :func:`digest` keeps in full."""
 _T = TypeVar("_T")
 
 
@@ -44,7 +44,7 @@ class Refused(Exception):
 
 
 class Call:
-    """A call with one answer, which may still be under way."""
+    """A unary call, which may still be in progress."""
 
     def __init__(self, stream: Stream, method: str, fields: Fields) -> None:
         self.stream: Final = stream
@@ -60,7 +60,8 @@ class Call:
 
 
 def digest(values: Sequence[Any]) -> Any:
-    """A short list itself; of a long one its length, its ends and a checksum."""
+    """Returns a short list unchanged. Summarizes a long list by its length, its first and last items, and a
+    checksum."""
     if len(values) <= _SHOWN:
         return list(values)
     checksum = crc32(repr(values).encode())
@@ -73,8 +74,8 @@ def step(kind: str, **fields: Any) -> Fields:
 
 
 class Scene:
-    """One trial at one member. Summaries count revisions from the beginning of the trial, so that a
-    difference in one trial causes none in the next."""
+    """The context of one trial against one member. Summaries count revisions from the beginning of the trial,
+    so that a difference in one trial does not affect the next."""
 
     def __init__(self, client: EtcdConnection, address: str, name: str, seed: int, *, is_short: bool) -> None:
         """``is_short``: :meth:`pick` takes the cheapest choice."""
@@ -90,12 +91,14 @@ class Scene:
         self._base: Final[int] = self.do("Range", key=self._prefix).header.revision - 1
 
     def beside(self, client: EtcdConnection) -> Scene:
-        """The same trial on another connection. Call it before the first change."""
+        """Returns a scene for the same trial on another connection. Call this before the trial's first
+        write."""
         return Scene(client, self.address, self._prefix.decode(), self._seed, is_short=self._is_short)
 
     def pick(self, what: str, *choices: _T) -> _T:
-        """Chooses by the seed, and notes the choice for the report. Half of all seeds take the first choice,
-        which is the cheapest. The others take turns, so that a few seeds in a row try all."""
+        """Picks one of ``choices`` by the seed, and records it for the report. Half of all seeds get the
+        first choice, which is the cheapest. The other choices take turns, so that a few consecutive seeds
+        cover all."""
         turns = [*choices[:1] * (len(choices) - 1), *choices[1:]]
         cycle, turn = divmod(self._seed, len(turns))
         Random(f"{cycle} {self._prefix!r} {what}").shuffle(turns)
@@ -107,7 +110,8 @@ class Scene:
         return b"%b/%06d" % (self._prefix, number)
 
     def keys(self, first: int, end: int) -> Fields:
-        """A range of them."""
+        """Returns the request fields for the trial's keys from number ``first`` up to, but not including,
+        ``end``."""
         return {"key": self.key(first), "range_end": self.key(end)}
 
     def value(self, size: int) -> bytes:
@@ -170,7 +174,8 @@ class Scene:
             link.close()
 
     def until(self, is_done: Callable[[], object], seconds: float = PATIENCE_S) -> bool:
-        """Receives until a condition holds. Returns False if the server is silent for ``seconds`` first."""
+        """Receives messages until ``is_done`` returns true. Returns False if the server is silent for
+        ``seconds`` before that."""
         while not is_done():
             if self.client.is_silent(seconds):
                 return False
@@ -189,11 +194,13 @@ class Scene:
     # --- Summaries ------------------------------------------------------------------------------------
 
     def relative(self, revision: int) -> int:
-        """A revision as summaries show it: the trial begins at 1."""
+        """Converts a revision to the numbering of summaries, in which the trial begins at 1. Revision 0 stays
+        0."""
         return revision and revision - self._base
 
     def entry(self, entry: Message) -> tuple[Any, ...]:
-        """Key, revisions of creation and last change, version, size and checksum of the value, and lease."""
+        """Summarizes an entry as: key, create revision, mod revision, version, value size, value checksum and
+        lease."""
         value = entry.value
         revisions = self.relative(entry.create_revision), self.relative(entry.mod_revision)
         return entry.key, *revisions, entry.version, len(value), crc32(value), entry.lease

@@ -1,4 +1,4 @@
-"""Trials of size: requests and answers just past the inner boundaries of either system."""
+"""Trials of size: requests and answers just beyond the internal limits of either system."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def long_keys(scene: Scene) -> Observations:
 
 
 def large_ranges(scene: Scene) -> Observations:
-    """Ranges of several pages, with each option, in the present and the past."""
+    """Ranges of several pages, with each option, at the current revision and at a past one."""
     count, size = scene.pick("keys and bytes", (301, 1000), (1001, 300), (3001, 8), (5001, 8), (5300, 100))
     filled = scene.fill(count, size)
     changed = scene.random.sample(range(count), 100)
@@ -79,7 +79,7 @@ def large_ranges(scene: Scene) -> Observations:
 
 
 def _pages(scene: Scene, limit: int) -> Any:
-    """Lists as Kubernetes does: all pages at the revision of the first, while keys change."""
+    """Lists keys as Kubernetes does: reads all pages at the revision of the first page, while keys change."""
     request, pages = {**scene.all, "limit": limit}, []
     while True:
         page = scene.do("Range", **request)
@@ -98,7 +98,7 @@ def _fill_for_transaction(scene: Scene) -> int:
 
 
 def read_then_remove(scene: Scene) -> Observations:
-    """A transaction takes all keys of a prefix."""
+    """A transaction reads and removes all keys with a prefix."""
     _fill_for_transaction(scene)
     read, remove = step("range", **scene.all), step("delete_range", **scene.all)
     forms = {
@@ -112,7 +112,7 @@ def read_then_remove(scene: Scene) -> Observations:
 
 
 def read_change_read(scene: Scene) -> Observations:
-    """Each step of a transaction sees the steps before it, also on its later pages."""
+    """Each step of a transaction sees the effects of earlier steps, even in ranges of several pages."""
     count = _fill_for_transaction(scene)
     read = step("range", **scene.all)
     exists = {**scene.all, "target": _CREATE, "result": _GREATER}
@@ -133,7 +133,7 @@ def read_change_read(scene: Scene) -> Observations:
 
 
 def overlapping_steps(scene: Scene) -> Observations:
-    """Several steps of a transaction concern the same keys. etcd permits that in nested ones."""
+    """Several steps of a transaction affect the same keys. etcd permits this in nested transactions."""
     count = scene.pick("keys", 400, 1500, 4000)
     scene.fill(count)
     watches = Watches(scene)
@@ -255,7 +255,8 @@ def removals_in_a_row(scene: Scene) -> Observations:
 
 
 def fragments(scene: Scene) -> Observations:
-    """One revision is larger than a message may be: live, and from the history."""
+    """Watches get a revision whose events exceed the size limit of a message, both live and from the
+    history."""
     count, size = scene.pick("keys and bytes", (25, 100_000), (700, 5000), (9, 1_000_000), (70, 1_000_000))
     filled = scene.fill(count, size)
     request = {**scene.all, "prev_kv": True, "fragment": True}
@@ -270,7 +271,7 @@ def fragments(scene: Scene) -> Observations:
 
 
 def watch_from_compaction(scene: Scene) -> Observations:
-    """A watch begins at the oldest revision, which has removed many keys."""
+    """A watch begins at the compaction revision, in which many keys were removed."""
     scene.fill(scene.pick("keys", 300, 200, 1001))
     removed = scene.do("DeleteRange", **scene.all).header.revision
     last = scene.do("Put", key=scene.key(0)).header.revision

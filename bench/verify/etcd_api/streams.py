@@ -10,18 +10,19 @@ from quorate.bench.verify.etcd_api.scene import PATHS, PATIENCE_S, Metadata, Sce
 from quorate.shards.frontends.etcd.wire.messages import Fields, Message, decode, encode
 
 FRAGMENT_BYTES_MAX: Final = 2 << 20
-"""etcd's limit of a request and gRPC's overhead. A fragment with several events is smaller."""
+"""etcd's request size limit plus its allowance for gRPC overhead. A watch fragment with several events must
+not exceed this."""
 
 
 @dataclass
 class _Watch:
     events: list[Any] = field(default_factory=list)
     revision: int = 0
-    """That of the last event."""
+    """The revision of the last event."""
     is_created: bool = False
     is_in_fragment: bool = False
     end: Any = None
-    """Why the server has cancelled it."""
+    """[compact revision, cancel reason] once the server has cancelled the watch; otherwise None."""
     flaws: set[str] = field(default_factory=set)
 
 
@@ -61,8 +62,8 @@ class Watches(_Stream):
         self._stream.send(encode("WatchRequest", {"cancel_request": {"watch_id": number}}))
 
     def reach(self, revision: int, numbers: Iterable[int] | None = None, seconds: float = PATIENCE_S) -> bool:
-        """Waits until watches have ended, or have all events of a revision or a later one. Default: all
-        watches. Returns False if the server falls silent first."""
+        """Waits until each of the given watches (default: all) has ended, or has received all events of
+        ``revision`` or of a later one. Returns False if the server falls silent first."""
         return self._until([self._watches[number] for number in numbers or self._watches], revision, seconds)
 
     def seen(self, numbers: Iterable[int] | None = None) -> Any:

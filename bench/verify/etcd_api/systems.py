@@ -17,7 +17,7 @@ USER: Final = "root"
 
 
 class System(ABC):
-    """The members of a cluster. Each is known by its address for clients of etcd."""
+    """A cluster of servers. Each member is identified by the address of its etcd API."""
 
     def __init__(self, directory: Path, members: int, program: Path | None) -> None:
         """Starts the members, and waits until they serve. Raises RuntimeError."""
@@ -46,7 +46,8 @@ class System(ABC):
         """Makes :data:`USER` an administrator, and switches access control on. Returns the password."""
 
     def _environment(self) -> dict[str, str]:
-        """Another installation must not find the packages of this one, and none gets the user's settings."""
+        """Returns the environment for the servers. It omits the user's Quorate settings. If another program
+        is run, it also omits ``PYTHONPATH``, so that it cannot import this installation's packages."""
         dropped = ("QUORATE_",) if self._program is None else ("QUORATE_", "PYTHONPATH")
         return {name: value for name, value in environment().items() if not name.startswith(dropped)}
 
@@ -63,7 +64,7 @@ class System(ABC):
         self._servers.send_signal(self._names[self.addresses.index(address)], number)
 
     def restart(self, address: str) -> None:
-        """Starts a member again that was killed."""
+        """Restarts a member that was killed."""
         self._servers.restart(self._names[self.addresses.index(address)])
 
     def stop(self) -> None:
@@ -74,7 +75,7 @@ class System(ABC):
 
 
 class Etcd(System):
-    """``program`` is etcd's server."""
+    """An etcd cluster. ``program`` is the path of the etcd server."""
 
     def _command(self, number: int, data: Path) -> Sequence[str]:
         _, *options = command(self._names, self._clients, self._peers, number, data)
@@ -89,7 +90,8 @@ class Etcd(System):
 
 
 class Quorate(System):
-    """``program`` is the command ``quorate`` of another installation, or None for this one."""
+    """A Quorate cluster. ``program`` is the ``quorate`` command of another installation, or None for this
+    one."""
 
     def _quorate(self) -> Sequence[str]:
         return COMMAND if self._program is None else [str(self._program)]

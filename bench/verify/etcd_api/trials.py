@@ -1,4 +1,4 @@
-"""Runs trials against one system, and compares what they have seen with what they saw on another."""
+"""Runs trials against a system, and compares their observations with those from another system."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ AXES: Final[dict[str, tuple[Trial, ...]]] = {
 """The trials that need only the address of a member."""
 TRIALS: Final = {trial.__name__: trial for trials in AXES.values() for trial in trials}
 BREAK: Final = "broke off"
-"""The name of the last observation of a trial that could not go on."""
+"""The name of the last observation of a trial that was aborted by an error."""
 
 
 class Result(NamedTuple):
@@ -33,7 +33,7 @@ class Result(NamedTuple):
 
 
 class Mismatch(NamedTuple):
-    """A trial has seen different things on two systems."""
+    """An observation of a trial that differs between two systems."""
 
     trial: str
     picked: dict[str, Any]
@@ -64,12 +64,13 @@ def run_all(trials: Iterable[Trial], address: str, seed: int, *, is_short: bool 
 
 
 def run_logins(system: System, seed: int) -> Result:
-    """Runs the trial of logins, after which the system serves no other."""
+    """Runs the login trial. It leaves access control enabled, so no other trial can use the system
+    afterwards."""
     return run("logins", lambda scene: operating.logins(scene, system), system.addresses[0], seed)
 
 
 def run_outages(system: System, seed: int) -> list[Result]:
-    """Runs the trials of outages, after which the system lacks a member."""
+    """Runs the outage trials. They leave one member of the system dead."""
 
     def member(*, leads: bool) -> str:
         system.wait()
@@ -84,7 +85,7 @@ def run_outages(system: System, seed: int) -> list[Result]:
 
 
 def mismatches(expected: Iterable[Result], got: Iterable[Result]) -> Iterator[Mismatch]:
-    """Yields the differences. A trial that broke off is a mismatch even if it did so on both systems."""
+    """Yields the differences. An aborted trial is a mismatch even if it was aborted on both systems."""
     for one, other in zip(expected, got, strict=True):
         broke_off = BREAK in one.seen or BREAK in other.seen
         for name in {**one.seen, **other.seen}:

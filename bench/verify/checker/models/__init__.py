@@ -1,10 +1,10 @@
-"""The models of correct objects: a module for each type of primitive, with its ``Kind``.
+"""Models of correct objects. Each type of primitive has a module, which defines its ``Kind``.
 
 Each module's docstring lists the operations that a history may have. Unless an arrow says otherwise, a result
 is that of the Python handle's method. These rules apply to all kinds:
 
 - An entry is null, or an object with ``value`` and ``revision``.
-- A token may stand alone, or under ``token`` or ``term``.
+- A token is either a plain number, or the field ``token`` or ``term`` of an object.
 - A change that was not made returns false, such as a ``replace`` or ``remove`` whose ``revision`` did not
   match.
 - Where the result is a revision, null means that it is unknown.

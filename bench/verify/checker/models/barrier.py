@@ -2,9 +2,9 @@
 
 Operations: ``abort()``, ``reset()``, ``broken()``.
 
-These select the staged model, which is for two parties and knows only them: ``wait()`` → the arrival number,
-or null if the barrier is broken, ``enter()`` → token, ``leave(token)``, ``release(token)``,
-``expire(token)``.
+The following operations select the staged model, which has two parties and supports no other operations:
+``wait()`` → the arrival number, or null if the barrier is broken, ``enter()`` → token, ``leave(token)``,
+``release(token)``, ``expire(token)``.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.bench.verify.checker.staged import StagedModel, token_of
 
 
 class BarrierModel(Model):
-    """Whether a call has broken the barrier. A lost party may break it at any time."""
+    """The state is whether a call has broken the barrier. A lost party may also break it at any time."""
 
     initial: State = False
 
@@ -32,7 +32,8 @@ class BarrierModel(Model):
 
 
 class PartiesModel(StagedModel):
-    """A barrier for two. Calls of ``wait`` go by their lines, and parties of rounds by their tokens."""
+    """A barrier for two parties. A ``wait`` call is identified by its line in the history, and a party that
+    enters and leaves by its token."""
 
     EMPTY: ClassVar = {"broken": False, "waits": None, "coming": [], "present": [], "leaving": []}
     WAITS = ("wait", "enter", "leave")

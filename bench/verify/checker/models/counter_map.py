@@ -1,4 +1,4 @@
-"""The models of a counter map: of one key, and of all together.
+"""The models of a counter map: one for a single key, and one for the whole map.
 
 Operations: ``get(k)``, ``contains(k)``, ``set(k, n)`` → revision, ``add(k, n)``, ``increment(k)``,
 ``decrement(k)``, ``get_and_add(k, n)``, ``compare_and_set(k, old, new)``, ``discard(k[, n])``, ``remove(k)``,
@@ -40,7 +40,7 @@ Number = Any
 
 
 class NumberModel(Model):
-    """One key. A state is (number, last known revision)."""
+    """The model of one key of a counter map. A state is (number, last known revision)."""
 
     initial: State = (ABSENT, 0)
 
@@ -128,7 +128,8 @@ def _of(held: Number) -> int:
 
 
 def _condition(call: Call) -> Callable[[Number], bool] | None:
-    """The key's number as a call that changed nothing saw it; None for a change."""
+    """For a call that changed nothing, returns a predicate that the key's number must satisfy. Returns None
+    if the call is a change."""
     match call.op:
         case "get":
             returned = number(call, call.result)
@@ -147,8 +148,8 @@ def _condition(call: Call) -> Callable[[Number], bool] | None:
 
 
 def _change(call: Call) -> Callable[[Number], Number | None]:
-    """Turns a key's number into the one after the call; gives None if the call cannot have returned its
-    result there."""
+    """Returns a function that maps a key's number to its number after the call. The function returns None if
+    the call's result is impossible for that number."""
     returned = None if call.is_unknown or call.op in ("set", "compare_and_set") else number(call, call.result)
     args = [number(call, arg, "an argument") for arg in call.args[1:]]
     match call.op:

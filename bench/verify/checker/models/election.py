@@ -3,11 +3,12 @@
 Operations: ``campaign([data])`` → term, ``resign(term)``, ``leader()`` → null or an object with ``term``,
 ``check(term)``, ``expire(term)``.
 
-These select the staged model: ``leadership()``; ``anoint(c)``, ``promote(c)``, ``demote(c)`` and
-``evict(c)``, where ``c`` is an object with ``data``; ``attend(term)``, a block of the term → true, or null if
-it was deposed. It also knows ``campaign(data)`` → term, or null if it was evicted, ``resign`` and ``expire``.
-Candidates must have different data. A block need not notice that it was deposed. With ``anoint``, ``demote``
-or ``evict``, promises are not checked.
+The following operations select the staged model: ``leadership()``; ``anoint(c)``, ``promote(c)``,
+``demote(c)`` and ``evict(c)``, where ``c`` is an object with ``data``; ``attend(term)``, a block of code run
+during the term → true, or null if the leader was deposed. That model also supports ``campaign(data)`` → term,
+or null if it was evicted, ``resign`` and ``expire``. Candidates must have different data. A block need not
+notice that its leader was deposed. With ``anoint``, ``demote`` or ``evict``, the times promised by
+``remaining()`` are not checked.
 """
 
 from __future__ import annotations

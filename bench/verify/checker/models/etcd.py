@@ -1,12 +1,12 @@
 """The models of an etcd key space: of one entry, and of the whole space with all its revisions.
 
-Long histories have calls about single keys. Short ones, workloads and tests use :class:`Space`.
+Long histories contain only calls on single keys. Short histories, workloads and tests use :class:`Space`.
 
 Operations: ``get(k)``, ``put(k, v)`` → revision, ``put_if_absent(k, v)``, ``replace(k, v, revision)``,
 ``remove(k[, revision])``.
 
-These select the plain model: ``grant(ttl, lease)``, ``renew(lease)``, ``revoke(lease)``, ``lease(lease)``,
-``lease_keys(lease)``, ``leases()``, ``compact(revision)``, ``history()``,
+The following operations select the plain model: ``grant(ttl, lease)``, ``renew(lease)``, ``revoke(lease)``,
+``lease(lease)``, ``lease_keys(lease)``, ``leases()``, ``compact(revision)``, ``history()``,
 ``transact(checks, then[, otherwise])`` without nesting or earlier revisions, ``range(revision or null)``,
 ``size(revision or null)``, ``change(revision of a put)`` → revision, key and entry of the first event of a
 watch from there.
@@ -44,7 +44,7 @@ Entries = dict[bytes, EtcdEntry]
 
 
 class EntryModel(CellModel):
-    """An entry. Revision 0 stands for none."""
+    """The model of one etcd entry. Revision 0 means that the key does not exist."""
 
     def __init__(self) -> None:
         super().__init__(is_register=False)
@@ -60,10 +60,10 @@ class _Chosen(NamedTuple):
 
     held: bool
     steps: list[Any]
-    """In place of transactions: what is chosen of them."""
+    """The steps of the chosen branch. A nested transaction is replaced by its own chosen branch."""
 
     def all(self) -> Iterable[Any]:
-        """Includes the steps of nested transactions, in their order."""
+        """Yields all steps in order, including those of nested transactions."""
         for step in self.steps:
             if isinstance(step, _Chosen):
                 yield from step.all()
@@ -82,14 +82,15 @@ class Space:
 
     @property
     def entries(self) -> Entries:
-        """The present entries."""
+        """The entries at the current revision."""
         return self.past[self.revision]
 
     def transact(self, transaction: EtcdTransaction) -> EtcdOutcome:
         """Runs a transaction that puts no key twice. Raises :class:`Refused`."""
         chosen = self._chosen(transaction)
         steps = [*chosen.all()]
-        for step in sorted(steps, key=lambda step: isinstance(step, EtcdRange)):  # As etcd does: last.
+        # Like etcd, check the ranges last.
+        for step in sorted(steps, key=lambda step: isinstance(step, EtcdRange)):
             self._check(step)
         draft = dict(self.entries)
         outcome = self._run(chosen, draft)
@@ -102,7 +103,7 @@ class Space:
         self._advance({key: one for key, one in self.entries.items() if one.lease != lease})
 
     def compact(self, revision: int) -> None:
-        """Forgets what was before a revision. Raises :class:`Refused`."""
+        """Discards the history before ``revision``. Raises :class:`Refused`."""
         if revision > self.revision:
             raise Refused(Refusal.FUTURE)
         if revision <= self.oldest:

@@ -3,10 +3,11 @@
 Operations, for members without a grace period: ``join(id[, metadata])`` → token, ``try_join(id[, metadata])``
 → token or null, ``release(token)``, ``member(id)`` → null or an object with ``token``, ``expire(token)``.
 
-These select the staged model: ``members()``, ``forget(id)``, ``send(id, v)``, ``send_any(v)``,
-``update(token, metadata)``, ``receive(token)`` → message, ``acknowledge(token, message, reply)``. It also
-knows ``try_join(id[, metadata[, grace]])``, ``release``, ``member`` and ``expire``. Ids must be plain words,
-messages must have different values, and grace periods must outlast the history.
+The following operations select the staged model: ``members()``, ``forget(id)``, ``send(id, v)``,
+``send_any(v)``, ``update(token, metadata)``, ``receive(token)`` → message, ``acknowledge(token, message,
+reply)``. That model also supports ``try_join(id[, metadata[, grace]])``, ``release``, ``member`` and
+``expire``. Ids must be plain words, messages must have different values, and grace periods must outlast the
+history.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
 from quorate.bench.verify.checker.staged import StagedModel, shown, token_of
 
 _AS_LOCK: Final = {"join": "acquire", "try_join": "try_acquire", "member": "holder"}
-"""Calls on a member, by the names that a lock has for them."""
+"""Maps operations on a member to the equivalent lock operations."""
 
 
 class GroupModel(Model):
-    """One member at a time for each id, with growing tokens. A state is (id, state of its lock) for each id
-    that was a member. Histories have only members without a grace period."""
+    """Each id has at most one member at a time, and tokens increase. A state is (id, state of its lock) for
+    each id that has ever been a member. Histories contain only members without a grace period."""
 
     initial: State = ()
 
@@ -37,7 +38,7 @@ class GroupModel(Model):
             for call in calls
             if call.op in ("join", "try_join") and call.outcome == "ok" and type(call.result) is int
         }
-        """By token."""
+        """The member id of each token."""
         by_id: dict[str, list[Call]] = {}
         for call in calls:
             by_id.setdefault(self._id(call), []).append(_as_lock(call))
@@ -58,7 +59,7 @@ class GroupModel(Model):
 
 
 def _as_lock(call: Call) -> Call:
-    """The call as one on a lock."""
+    """Converts a call on a member to the equivalent call on a lock."""
     found = Call(
         call.process,
         call.start_us,

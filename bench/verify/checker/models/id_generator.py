@@ -1,5 +1,5 @@
-"""The model of an id generator: each block begins after the one before. Blocks that clients fetch for
-``next`` are not in histories.
+"""The model of an id generator: each block of ids begins after the previous block. Histories do not record
+the blocks that clients fetch for ``next``.
 
 Operations: ``take(n)`` → an object with ``start`` and ``stop``. A short history that has every block that was
 taken may also have ``last()``, which selects the plain model.
@@ -16,7 +16,7 @@ from quorate.bench.verify.checker.plain import PlainModel
 
 
 class IdGeneratorModel(Model):
-    """The highest id that a call has returned."""
+    """The state is the highest id that any call has returned."""
 
     initial: State = 0
 

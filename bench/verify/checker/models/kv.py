@@ -8,7 +8,7 @@ A check is ``[k, what, relation, v]``, as in ``["k", "revision", "=", 7]``. A st
 ``["get", k]`` or ``["remove", k]``. It may also have ``prefix`` and a prefix, or ``range``, a start and an
 end: ``["get range", "a", "c"]``.
 
-These select the plain model, which of the others knows only ``put``: ``grant(ttl)`` → lease,
+The following operations select the plain model, which supports only them and ``put``: ``grant(ttl)`` → lease,
 ``put_leased(k, v, lease)``, ``renew(lease)``, ``revoke(lease)``, ``lease(lease)``, ``lease_keys(lease)``,
 ``leases()``, ``compact(revision)``, ``history()``, ``keep_history(seconds)``, ``items(revision or null)``,
 ``listed()`` → the pairs of key and value in a watch's initial listing.
@@ -46,16 +46,16 @@ from quorate.primitives.wire.codec import encode_key
 NUMBERS: Final = ("revision", "created", "changes")
 """Fields that a check may compare with a number."""
 READS_MAX: Final = 100
-"""Entries that a transaction reads from a range, unless it says otherwise."""
+"""The default maximum number of entries that a transaction reads from a range."""
 _BEYOND: Final = b"\xff"
-"""It follows all keys."""
+"""An encoded key that sorts after all real keys."""
 
 
 # --- As written in histories --------------------------------------------------------------------------
 
 
 def spelled(checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()) -> list[Any]:
-    """The arguments of a transaction, as histories have them."""
+    """Returns the arguments of a transaction in the format of histories."""
     return [
         [words for check in checks for words in _check_words(check)],
         [_step_words(step) for step in then],
@@ -95,13 +95,14 @@ class Entry(NamedTuple):
     """An entry of the model."""
 
     place: bytes
-    """The encoded key, which has the order of entries."""
+    """The encoded key, by which entries are sorted."""
     key: str
     value: str
-    """Both frozen."""
+    """The value as canonical JSON text (see ``freeze``), like ``key``."""
     revision: int | None
     created: int | None
-    """None: the call that set it has an unknown outcome."""
+    """The revision that created the entry. This and ``revision`` are None if the call that set them has an
+    unknown outcome."""
     changes: int
 
 
@@ -118,18 +119,18 @@ class Step(NamedTuple):
     """The end of the range; empty for a key."""
     key: str = ""
     value: str = ""
-    """Frozen, for a put."""
+    """The value of a put, as canonical JSON text."""
 
 
 class Transaction(NamedTuple):
-    """A change, as all of them are in this model."""
+    """A transaction. This model represents every change as a transaction."""
 
     checks: list[tuple[bytes, str, str, Any]]
     then: list[Step]
     otherwise: list[Step]
     may_return: Callable[[bool, list[Any]], bool]
-    """Whether the call can have got its result, if the checks held or not, and the steps had these
-    results."""
+    """Given whether the checks held and the results of the steps, returns whether the call's recorded result
+    is possible."""
 
 
 class KvModel(Model):
@@ -168,7 +169,7 @@ class KvModel(Model):
         return Effect(step, lazy=call.op == "put")
 
     def arrange(self, moves: list[Move]) -> list[Move]:
-        """Gives unknown transactions the revision at which others have seen what they wrote."""
+        """Assigns each transaction of unknown outcome the revision at which other calls saw its writes."""
         seen: dict[tuple[str, str], tuple[int, int]] = {}
         for move in moves:
             if move.end is not None and move.call.op == "transact":
@@ -191,8 +192,8 @@ class KvModel(Model):
 
 
 def _look(call: Call) -> Effect:
-    """A read. One of an earlier revision fits everywhere: the workload compares it with the state of that
-    revision."""
+    """Returns the effect of a read. A read at an earlier revision is accepted in any state, because the
+    workload itself compares it with the state at that revision."""
     if len(call.args) > 1:
         return looks(lambda state: True)
     place = _place(call, call.args[0])
@@ -275,7 +276,7 @@ def _made_step(call: Call, words: Any) -> Step:
 
 
 def _agrees(got: Any, held: bool, results: list[Any]) -> bool:
-    """Whether a transaction got these results."""
+    """Returns whether a transaction's recorded result equals the model's ``held`` and ``results``."""
     if got["held"] is not held or len(got["results"]) != len(results):
         return False
     return all(_fits(mine, theirs) for mine, theirs in zip(results, got["results"], strict=True))
@@ -300,7 +301,8 @@ def _fits(mine: Any, got: Any) -> bool:
 
 
 def _outcomes(entries: Entries, checks: Sequence[Any]) -> list[bool]:
-    """Whether all checks hold: both if that depends on an unknown revision."""
+    """Returns the possible answers to whether all checks hold: both True and False if that depends on an
+    unknown revision."""
     found = [_check(_find(entries, place), *rest) for place, *rest in checks]
     if False in found:
         return [False]
@@ -361,7 +363,8 @@ def _place(call: Call, key: Any) -> bytes:
 
 
 def lease_info(call: Call, ttl: int | None) -> Any:
-    """A plain model's answer to ``lease``. ``ttl`` None: the lease has ended."""
+    """Returns the result that a plain model expects from ``lease``. A ``ttl`` of None means that the lease
+    has ended."""
     if ttl is None:
         return None
     match call.result:
@@ -425,7 +428,7 @@ def _execute_on_leases(held: dict[str, Any], call: Call) -> Any:
 
 
 def _made(held: dict[str, Any], call: Call, what: str, content: Any) -> Any:
-    """Notes ``content`` under the revision that the call returned. A lease's number is a revision, too."""
+    """Stores ``content`` under the revision that the call returned. A lease id is also a revision."""
     if not call.is_unknown:
         if type(call.result) is not int or call.result <= held.get("last", 0):
             return REFUSED
@@ -442,7 +445,7 @@ LEASES_AND_HISTORY: Final = {
     "compact": Shape(1, 1),
     "history": Shape(0, 0, True),
 }
-"""Operations of the plain models of both kinds of key spaces."""
+"""Operations that the plain models of ``kv`` and ``etcd`` key spaces share."""
 _PLAIN: Final = {
     **LEASES_AND_HISTORY,
     "grant": Shape(1, 1),

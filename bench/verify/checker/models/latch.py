@@ -13,7 +13,7 @@ from quorate.bench.verify.checker.moves import Effect, Model, State, States, loo
 
 
 class LatchModel(Model):
-    """The count. ``wait`` looks at it: it returns when the count is 0."""
+    """The state is the latch's count. ``wait`` is a read that can return only when the count is 0."""
 
     initial: State = 1
 

@@ -28,7 +28,8 @@ from quorate.bench.verify.checker.moves import (
 
 
 class ListModel(Model):
-    """A state is (elements, revision). No change is lazy, since it may move other elements."""
+    """A state is (elements, revision). No change is ``lazy`` (tried only when the search is stuck), since a
+    change may shift other elements."""
 
     initial: State = ((), 0)
 

@@ -10,8 +10,8 @@ may return false without asking the cluster. A grant to a call of unknown outcom
 time; the first ``holder`` or ``release`` reveals its token. A free lock may refuse ``try_acquire`` only while
 another call may be waiting.
 
-``waiting()`` selects the staged model, which also knows ``acquire``, ``release``, ``holder`` and ``expire``.
-It does not check the length of a lock's delay.
+``waiting()`` selects the staged model, which also supports ``acquire``, ``release``, ``holder`` and
+``expire``. It does not check the length of a lock's delay.
 """
 
 from __future__ import annotations
@@ -41,11 +41,12 @@ _UNKNOWN: Final = 0
 
 
 class GrantsModel(Model):
-    """The base of models of grants. It knows when a call may return None or False in any state."""
+    """The base class of models with grants, such as locks. It decides when a call may return None or False
+    regardless of the state."""
 
     def __init__(self, calls: list[Call]) -> None:
         self._expiries: Final[dict[int, int]] = {}
-        """By token, the line after which its lease may be lost."""
+        """For each token, the line of the history after which its lease may be lost."""
         for call in calls:
             if call.op == "expire":
                 token = number(call, call.args[0], "the token")
@@ -53,8 +54,8 @@ class GrantsModel(Model):
         self._waits: Final = [call for call in calls if call.op in ("acquire", "campaign", "read", "write")]
 
     def _is_crowded(self, call: Call) -> bool:
-        """Whether another call may have been queued during this one. Then a lock or a permit that comes free
-        goes to that call."""
+        """Returns whether another call may have been waiting during this call. In that case, a released lock
+        or permit goes to the waiting call."""
         return any(
             one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > call.line)
             for one in self._waits
@@ -66,7 +67,8 @@ class GrantsModel(Model):
         return self._expiries.get(token, call.end_line or 0) < (call.end_line or 0)
 
     def _check(self, call: Call, holds: Callable[[State, int], bool]) -> Effect:
-        """A check passes only while the grant is held. It fails only if that has ended, or may be lost."""
+        """Returns the effect of a ``check``. It passes only while the grant is held, and fails only if the
+        grant has ended or its lease may be lost."""
         token, has_passed = number(call, call.args[0], "the token"), truth(call)
         is_excused = not has_passed and self._may_be_lost(token, call)
         return looks(lambda state: is_excused or holds(state, token) == has_passed)
@@ -77,7 +79,7 @@ class LockModel(GrantsModel):
 
     ``loose``: the grant belongs to a call of unknown outcome. It may end by itself at any time, and its token
     is 0 until another call reveals it. A known grant ends by its release, or after a call ``expire``, which
-    says from when on its lease may be lost.
+    marks the earliest time at which its lease may be lost.
     """
 
     initial: State = FREE
@@ -127,7 +129,8 @@ class LockModel(GrantsModel):
 
 
 def _free(state: State) -> States:
-    """The state, if the lock is free or may have come free by itself."""
+    """Returns the free state if the lock is free or its grant may have ended by itself. Otherwise returns no
+    state."""
     if state[2]:
         return ((0, state[1], False),)
     return () if state[0] else (state,)
@@ -138,7 +141,8 @@ def _ends(token: int) -> Step:
 
 
 def _released(token: int) -> Step:
-    """The holder released it. If the present token is unknown, it may be this one."""
+    """Returns the step in which the holder of ``token`` releases the lock. If the current token is unknown,
+    it may be ``token``."""
 
     def step(state: State) -> States:
         held, last, loose = state
@@ -150,7 +154,7 @@ def _released(token: int) -> Step:
 
 
 def _token(call: Call, result: Any) -> int:
-    """The token in a result: itself, or under ``token`` or ``term``."""
+    """Returns the token in a result: the result itself, or its field ``token`` or ``term``."""
     if isinstance(result, dict):
         result = result.get("token", result.get("term"))
     token = number(call, result, "the token")
@@ -173,7 +177,8 @@ def _names_holder(token: int | None) -> Step:
 
 
 class LineModel(StagedModel):
-    """A holder and the calls that wait in line, each as [token, data]. Candidates have different data."""
+    """A lock's holder and its queue of waiting calls, each stored as [token, data]. Candidates have distinct
+    data."""
 
     EMPTY: ClassVar = {"holder": None, "line": [], "last": 0}
     WAITS = ("acquire", "campaign")
@@ -211,7 +216,7 @@ class LineModel(StagedModel):
         self._end(it, token)
 
     def _serve(self, it: SimpleNamespace, call: Call, me: list[Any]) -> Any:
-        if not call.is_unknown and call.result is None:  # It was evicted.
+        if not call.is_unknown and call.result is None:  # The candidate was evicted.
             return REFUSED if me in (it.holder, *it.line) else None
         if it.holder is None and it.line[:1] == [me]:
             it.holder = it.line.pop(0)

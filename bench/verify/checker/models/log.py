@@ -1,10 +1,10 @@
-"""The model of a log: each index by itself.
+"""The model of a log, in which each index is checked independently.
 
 Operations: ``append(x)`` → index, ``get(i)`` → null or an object with ``value``.
 
-These select the plain model, which also knows ``append``: ``trim(i)``, ``size()``, ``save(consumer, i)``,
-``saved(consumer)``, ``forget(consumer)``, ``consumers()``, ``retain(entries)``, ``listed()`` → the pairs of
-key and value in a watch's initial listing.
+The following operations select the plain model, which also supports ``append``: ``trim(i)``, ``size()``,
+``save(consumer, i)``, ``saved(consumer)``, ``forget(consumer)``, ``consumers()``, ``retain(entries)``,
+``listed()`` → the pairs of key and value in a watch's initial listing.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unknown
 class EntryModel(Model):
     """The entry at an index, which is written once and never changes. The state is its frozen value.
 
-    An entry whose append is of unknown outcome begins with the first call that returns it.
+    If an append has an unknown outcome, its entry exists from the first call that returns the entry.
     """
 
     initial: State = ABSENT
@@ -57,7 +57,7 @@ class EntryModel(Model):
 
 
 def _index(call: Call) -> Any:
-    """The index that a call is about; None if no caller learned it."""
+    """Returns the log index that a call refers to, or None for an append of unknown outcome."""
     if call.op != "append":
         return call.args[0]
     return None if call.is_unknown else number(call, call.result)

@@ -10,7 +10,7 @@ from quorate.bench.verify.checker.moves import Effect, Model, State, States, loo
 
 
 class TallyModel(Model):
-    """A sum."""
+    """The state is the sum of all numbers added so far."""
 
     initial: State = 0
 

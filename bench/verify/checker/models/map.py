@@ -8,11 +8,11 @@ entry, ``put_if_absent(k, v)``, ``replace(k, v, revision)``, ``compare_and_set(k
 ``remove(k[, revision])``, ``pop(k)``, ``increment(k[, n])``, ``size()``, ``items()`` → pairs, ``clear()``,
 ``check(k, revision)``. Record the lock of a key as a ``lock``.
 
-These select the plain model: ``add_once(k, member)``, ``set_ttl(k, seconds)``, ``ttl(k)`` → seconds,
-``"never"`` or null, ``put_many({k: v, …})``, ``get_many([k, …])``. It checks whether an entry expires, but
-not when. It also knows ``get``, ``contains``, ``put``, ``remove(k)``, ``compare_and_set``, ``increment``,
-``check(k, 0)``, ``size`` and ``clear``. ``keeping(operation, …)`` is one of its writes with a ``ttl`` and
-``keep_lifetime``.
+The following operations select the plain model: ``add_once(k, member)``, ``set_ttl(k, seconds)``, ``ttl(k)``
+→ seconds, ``"never"`` or null, ``put_many({k: v, …})``, ``get_many([k, …])``. That model checks whether an
+entry expires, but not when. It also supports ``get``, ``contains``, ``put``, ``remove(k)``,
+``compare_and_set``, ``increment``, ``check(k, 0)``, ``size`` and ``clear``. ``keeping(operation, …)`` is one
+of its writes with a ``ttl`` and ``keep_lifetime``.
 """
 
 from __future__ import annotations
@@ -37,10 +37,11 @@ from quorate.bench.verify.checker.moves import (
 from quorate.bench.verify.checker.plain import MAP_OPERATIONS, PlainModel, execute_on_map
 
 Entries = tuple[tuple[str, Cell], ...]
-"""(key, cell) of all present keys, in order. A cell's minimum is the last known revision when it changed."""
+"""(key, cell) for each key in the map, sorted by key. A cell's minimum revision is the last revision that was
+known when the cell changed."""
 Order = tuple[tuple[str, int], ...]
-"""Keys whose revision may still be revealed, in the order of their changes, each with an upper limit, or
-0."""
+"""The keys whose revision a later result may still reveal, in the order in which they changed. Each has an
+upper bound on its revision, or 0 for no bound."""
 
 
 class WholeMapModel(Model):
@@ -52,7 +53,7 @@ class WholeMapModel(Model):
         self._revealed: Final = {
             freeze(call.args[0]) for call in calls if call.outcome != "fail" and _learned(call) is not None
         }
-        """Keys whose revision a result reveals."""
+        """The keys whose revision appears in the result of some call."""
 
     def effect(self, call: Call) -> Effect:
         match call.op:
@@ -113,7 +114,8 @@ def _learned(call: Call) -> int | None:
 
 
 def _learn(state: State, key: str, at: int) -> State | None:
-    """The state after the entry's revision became known; None if it cannot be ``at``."""
+    """Returns the state after the revision of ``key`` is revealed, or None if the entry cannot have that
+    revision."""
     cells, order, floor = state
     place = next((number for number, (other, _) in enumerate(order) if other == key), None)
     if place is None:
@@ -135,7 +137,7 @@ def _below(order: Order, at: int) -> Order:
 
 
 def _with(held: dict[str, Cell], key: str, cell: Cell) -> Entries:
-    """The entries with one of them changed."""
+    """Returns the entries with the cell of ``key`` replaced, or removed if the new cell is absent."""
     changed = {**held, key: cell}
     if cell[0] == ABSENT:
         del changed[key]
@@ -151,7 +153,7 @@ def _kept(state: State) -> tuple[State, ...]:
 
 
 def _changed(key: str, position: int | None, is_revealed: bool) -> Step:
-    """Notes that the entry was changed last."""
+    """Returns a step that records ``key`` as the most recently changed entry."""
 
     def step(state: State) -> tuple[State, ...]:
         cells, order, floor = state

@@ -1,4 +1,4 @@
-"""The models of a multimap: of one key, and of all together.
+"""The models of a multimap: one for a single key, and one for the whole multimap.
 
 Operations: ``get(k)``, ``count(k)``, ``contains(k, v)``, ``contains_key(k)``, ``put(k, v)``,
 ``remove(k, v)``, ``remove_all(k)``, ``replace_values(k, [v, …])``, ``size()``, ``key_count()``, ``clear()``.
@@ -34,8 +34,8 @@ Values = tuple[str, ...]
 
 
 class ValuesModel(Model):
-    """One key. A state is (values in their order, revision). Only a removal is lazy: the others affect the
-    order of later values."""
+    """The model of one key of a multimap. A state is (values in order, revision). Only a removal is ``lazy``
+    (tried only when the search is stuck), because other changes affect the order of later values."""
 
     initial: State = ((), 0)
 
@@ -50,7 +50,8 @@ class ValuesModel(Model):
         return moves
 
     def shown_order(self, moves: Sequence[Move]) -> Sequence[Move]:
-        """The longest known list has its values in the order of their puts, as far as each was put once."""
+        """Returns the puts in the order that the longest ``get`` result reveals. Skips values that were put
+        more than once."""
         putters: dict[str, list[Move]] = {}
         for move in moves:
             for value in _given(move.call):
@@ -114,7 +115,7 @@ def _given(call: Call) -> list[str]:
 
 
 def _seen(call: Call) -> list[str]:
-    """The values that a known call has found."""
+    """Returns the values whose presence a call of known outcome has observed."""
     match call.op:
         case "get":
             return list(frozen_list(call, call.result))
@@ -126,7 +127,8 @@ def _seen(call: Call) -> list[str]:
 
 
 def _condition(call: Call) -> Callable[[Values], bool] | None:
-    """The key's values as a call that changed nothing saw them; None for a change."""
+    """For a call that changed nothing, returns a predicate that the key's values must satisfy. Returns None
+    if the call is a change."""
     match call.op:
         case "get":
             returned = frozen_list(call, call.result)
@@ -147,8 +149,8 @@ def _condition(call: Call) -> Callable[[Values], bool] | None:
 
 
 def _change(call: Call) -> Callable[[Values], Values | None]:
-    """Turns a key's values into those after the call; gives None if the call cannot have returned its result
-    there."""
+    """Returns a function that maps a key's values to its values after the call. The function returns None if
+    the call's result is impossible for those values."""
     match call.op:
         case "put":
             added = freeze(call.args[1])

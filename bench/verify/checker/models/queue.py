@@ -1,8 +1,8 @@
 """The model of a queue, which delivers each element at most once.
 
-An unknown call that takes an element may keep it, or put it back to its place at any later time: until then
-the element is in limbo. A state is (elements, limbo, next number, revision). An element is its number in the
-order of offers, and its value.
+A call of unknown outcome that takes an element may keep it, or put it back in its original position at any
+later time: until then the element is in limbo. A state is (elements, limbo, next number, revision). An
+element is its number in the order of offers, and its value.
 
 Operations: ``offer(x)`` → revision, ``offer_many([x, …])`` (one command, so at most 200), ``poll()``,
 ``take()``, ``peek()``, ``size()``, ``elements()``, ``clear()``.
@@ -53,7 +53,8 @@ class QueueModel(Model):
         self._once: Final = {value for value in offers if offers[value] == takes[value] == 1}
 
     def hurries(self, state: State) -> bool:
-        """Whether no known call took the first element, which blocks all others."""
+        """Returns whether no call of known outcome took the first element. That element then blocks all
+        others."""
         return bool(state[0]) and state[0][0][1] not in self._delivered
 
     def effect(self, call: Call) -> Effect:
@@ -67,7 +68,8 @@ class QueueModel(Model):
                 step = _delivers(value, or_empty=call.op == "poll")
                 if value == NULL:
                     return Effect(step)
-                # No other call can have taken it, and none looks whether it is still there.
+                # Place the call at once if no other call can have taken this value, and no read checks that
+                # it is still queued.
                 return Effect(step, at_once=value in self._once and not self._is_looked_at)
             case "peek":
                 return Effect(_begins(freeze(call.result)))
@@ -141,7 +143,8 @@ def _begins(value: str) -> Step:
 
 
 def _holds(size: int, shown: tuple[str, ...] | None) -> Step:
-    """Checks the number of elements, or the elements themselves. Some in limbo may be back."""
+    """Returns a step that checks the number of elements, or the elements themselves. Some elements in limbo
+    may have been put back."""
 
     def step(state: State) -> States:
         elements, limbo, *rest = state
@@ -166,7 +169,7 @@ def _cleared(position: int | None) -> Step:
 
 
 def offered(call: Call) -> list[str]:
-    """The values that a call offers."""
+    """Returns the values that a call offers to the queue, as canonical JSON texts."""
     if call.op == "offer":
         return [freeze(call.args[0])]
     return list(frozen_list(call, call.args[0], "what is offered")) if call.op == "offer_many" else []
@@ -180,8 +183,8 @@ def returned(call: Call) -> list[str]:
 
 
 def order(moves: Sequence[Move]) -> list[Move]:
-    """Narrows when offers took effect, by the order of the deliveries. Leaves out unknown offers that no
-    result depends on."""
+    """Uses the order of deliveries to narrow the intervals in which offers took effect. Omits offers of
+    unknown outcome that no result depends on."""
     require(moves, offered, returned)
     if not any(move.call.op in LOOKS and not move.call.is_unknown for move in moves):
         seen = {value for move in moves if not move.call.is_unknown for value in returned(move.call)}
@@ -192,7 +195,7 @@ def order(moves: Sequence[Move]) -> list[Move]:
             if not (move.call.is_unknown and move.call.op in OFFERS and seen.isdisjoint(offered(move.call)))
         ]
     pairs = _pairs(moves)
-    # Later elements may overtake one that an unknown call took and puts back.
+    # Later elements may overtake an element that a call of unknown outcome takes and puts back.
     strict = not any(move.call.op in TAKES and move.call.is_unknown for move in moves)
     if strict:
         _narrow_starts(pairs)
@@ -201,7 +204,8 @@ def order(moves: Sequence[Move]) -> list[Move]:
 
 
 class _Pair(NamedTuple):
-    """An offer, and the lines between which its element was delivered; after all others if it never was."""
+    """An offer, and the lines of the history between which its element was delivered. Both lines are
+    ``NEVER`` if it was not delivered."""
 
     offer: Move
     start: int
@@ -226,7 +230,8 @@ def _pairs(moves: Sequence[Move]) -> list[_Pair]:
 
 
 def _narrow_starts(pairs: Sequence[_Pair]) -> None:
-    """Narrows beginnings: an offer came after those whose elements were delivered before its own."""
+    """Moves the start of each offer later: it took effect after every offer whose element was delivered
+    before its own."""
     ended = sorted(pairs, key=lambda pair: pair.end)
     at = latest = 0
     for pair in sorted(pairs, key=lambda pair: pair.start):
@@ -237,8 +242,8 @@ def _narrow_starts(pairs: Sequence[_Pair]) -> None:
 
 
 def _narrow_ends(pairs: Sequence[_Pair], strict: bool) -> None:
-    """Narrows ends: an offer came before those whose elements were delivered after its own. This is certain
-    if ``strict``, else only probable."""
+    """Moves the end of each offer earlier: it took effect before every offer whose element was delivered
+    after its own. This is certain if ``strict``; otherwise it is only a hint for the search."""
     begun = sorted(pairs, key=lambda pair: -pair.start)
     at = 0
     earliest = NEVER

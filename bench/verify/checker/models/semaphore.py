@@ -19,7 +19,7 @@ from quorate.bench.verify.checker.moves import BadResult, Effect, State, States,
 
 
 class Held(NamedTuple):
-    """A state: who holds how many permits."""
+    """A state of the model: the number of permits, and the grants that hold them."""
 
     limit: int
     last: int = 0
@@ -27,15 +27,16 @@ class Held(NamedTuple):
     grants: tuple[tuple[int, int], ...] = ()
     """Tokens with their permits, in order."""
     loose: tuple[int, ...] = ()
-    """The permits of each grant to a call of unknown outcome, in order. It may end by itself at any time."""
+    """The permit count of each grant to a call of unknown outcome, sorted. Such a grant may end by itself at
+    any time."""
 
     @property
     def taken(self) -> int:
-        """All permits that are held."""
+        """The total number of permits that are held."""
         return sum(permits for _, permits in self.grants) + sum(self.loose)
 
     def without(self, token: int) -> Held:
-        """The state after that grant has ended."""
+        """Returns the state after the grant with this token has ended."""
         return self._replace(grants=tuple(one for one in self.grants if one[0] != token))
 
     def permits(self, token: int) -> int:
@@ -44,8 +45,8 @@ class Held(NamedTuple):
 
 
 class PermitsModel(GrantsModel):
-    """A number of permits, with growing tokens. A known grant ends by its release, or after a call
-    ``expire``, which says from when on its lease may be lost."""
+    """The model of a pool of permits, with increasing tokens. A known grant ends when it is released, or
+    after an ``expire`` call, which marks the earliest time at which its lease may be lost."""
 
     def __init__(self, calls: list[Call], limit: int) -> None:
         super().__init__(calls)
@@ -109,7 +110,7 @@ class PermitsModel(GrantsModel):
 
 
 def _keeps(token: int, keep: int) -> Step:
-    """The grant gives up its permits but for ``keep``."""
+    """Returns the step in which the grant with this token releases all but ``keep`` of its permits."""
 
     def step(state: State) -> States:
         if not state.permits(token):
@@ -122,12 +123,14 @@ def _keeps(token: int, keep: int) -> Step:
 
 
 def _free(state: Held, permits: int) -> tuple[Held, ...]:
-    """The states in which so many permits are free: some loose grants may have ended."""
+    """Returns the possible states in which ``permits`` permits are free. Grants to calls of unknown outcome
+    may have ended."""
     return tuple(one for one in _endings(state) if one.taken + permits <= state.limit)
 
 
 def _endings(state: Held) -> tuple[Held, ...]:
-    """The state, and those after some of its loose grants have ended."""
+    """Returns the state itself, and every state in which some grants to calls of unknown outcome (``loose``)
+    have ended."""
     found: dict[tuple[int, ...], None] = {(): None}
     for permits in state.loose:
         found.update({(*kept, permits): None for kept in list(found)})
@@ -141,7 +144,8 @@ def _shows(call: Call) -> Step:
 
 
 def _lists(call: Call) -> Step:
-    """The result has each known grant with its permits. Any others are loose ones."""
+    """Returns the step of a ``holders`` call. Its result must list each known grant with its permits. Any
+    other grants must belong to calls of unknown outcome."""
     if not isinstance(call.result, list) or not all(isinstance(one, dict) for one in call.result):
         raise BadResult(call, "its result must be an array of objects")
 

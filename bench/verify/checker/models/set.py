@@ -1,4 +1,4 @@
-"""The models of a set: of one element, and of all together.
+"""The models of a set: one for a single element, and one for the whole set.
 
 Operations: ``add(x)``, ``remove(x)``, ``contains(x)``, ``size()``, ``elements()``, ``clear()``.
 

@@ -2,8 +2,8 @@
 
 Operations: ``get(k)``, ``contains(k)``, ``put(k, v)`` → revision, ``remove(k)``, ``first()``, ``last()``,
 ``floor(k)``, ``ceiling(k)``, ``lower(k)``, ``higher(k)``, ``pop_first()``, ``pop_last()``, ``size()``,
-``clear()``, ``append(prefix, v)`` → key. The prefix is a text. Beside ``append``, record only calls on keys
-that it returned.
+``clear()``, ``append(prefix, v)`` → key. The prefix is a string. In a history with ``append``, record only
+calls on keys that ``append`` returned.
 
 For short histories: ``listed()`` → the pairs in a watch's initial listing. ``increment``,
 ``compare_and_set``, ``check(k, 0)`` and the plain operations of a map select the plain model of ``map.py``.

@@ -2,7 +2,8 @@
 
 Operations: ``add(x)``, ``contains(x)``, ``remove(x)``, ``first()``, ``last()``, ``floor(x)``, ``ceiling(x)``,
 ``lower(x)``, ``higher(x)``, ``pop_first()``, ``pop_last()``, ``size()``, ``clear()``, ``append(prefix)`` →
-element. The prefix is a text. Beside ``append``, record only calls on elements that it returned.
+element. The prefix is a string. In a history with ``append``, record only calls on elements that ``append``
+returned.
 
 For short histories: ``retain_all([x, …])``, ``listed()`` → the elements in a watch's initial listing.
 """

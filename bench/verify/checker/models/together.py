@@ -1,8 +1,8 @@
-"""The model of primitives that are co-located, which transactions change at once.
+"""The model of co-located primitives, which a transaction changes atomically.
 
-A step is ``[kind, name, operation, argument, …]``. The model of its kind judges it, without revisions: those
-are judged here, because all steps of a transaction share one. A state is (parts, last known revision). A part
-is a primitive, or one key of a map or set, with its state.
+A step is ``[kind, name, operation, argument, …]``. The model of the step's kind checks it, but ignores
+revisions. Revisions are checked here, because all steps of a transaction share one. A state is (parts, last
+known revision). A part is a primitive, or one key of a map or set, with its state.
 
 The object's ``name`` is the key that the primitives share. Operations: ``transact([step, …])``,
 ``read([step, …])`` for queries alone, and ``call([step])`` for a change outside a transaction. Each returns
@@ -45,7 +45,7 @@ class Outcome(NamedTuple):
     """The result of a call in a history."""
 
     results: Sequence[Any]
-    """Of each step; empty if one has failed."""
+    """The result of each step; empty if a step failed."""
     failed: int | None = None
     """The index of the step that stopped the transaction."""
 
@@ -56,7 +56,7 @@ def is_query(step: Sequence[Any]) -> bool:
 
 
 def revisions(steps: Sequence[Sequence[Any]], results: Sequence[Any]) -> list[Any]:
-    """The results that are revisions."""
+    """Returns the results of those steps that return a revision."""
     return [result for step, result in zip(steps, results, strict=False) if _returns_revision(step)]
 
 
@@ -71,10 +71,11 @@ class _LogModel(Model):
 
     def __init__(self) -> None:
         self.read: Final[dict[int, str]] = {}
-        """By index, the values that calls have read. An unknown append of another value cannot be there. This
-        spares the search most orders."""
+        """The value that calls have read at each index. An append of unknown outcome cannot have put another
+        value there, which prunes most orders from the search."""
         self.final_size: int | None = None
-        """The size after all known calls, if it is known. No later append matters."""
+        """The log's size after all calls of known outcome, or None if no call read it. Appends beyond this
+        size do not matter."""
 
     def effect(self, call: Call) -> Effect:
         if call.op == "size":
@@ -102,7 +103,7 @@ class _LogModel(Model):
 
 
 class _Placed(NamedTuple):
-    """A step, with the part that it is about."""
+    """A transaction step, with the index and the model of the part of the state that it accesses."""
 
     step: list[Any]
     part: int
@@ -110,17 +111,18 @@ class _Placed(NamedTuple):
 
 
 class TogetherModel(Model):
-    """All primitives of one key."""
+    """The model of all primitives that share one co-location key."""
 
     def __init__(self, calls: Sequence[Call]) -> None:
         self._parts: Final[dict[str, tuple[int, Model]]] = {}
-        """By title: the place in the state, and the model."""
+        """For each part's title: its index in the state, and its model."""
         self._steps: Final = {call.line: [self._place(one) for one in _steps(call)] for call in calls}
         self.initial = (tuple(model.initial for _, model in self._parts.values()), 0)
         self._note_final_sizes([call for call in calls if call.outcome == "ok"])
 
     def _note_final_sizes(self, known: Sequence[Call]) -> None:
-        """Notes the sizes of logs that a read has returned which began after all other calls had ended."""
+        """Records the final sizes of logs, if a read that began after all other calls had ended returned
+        them."""
         if not known or known[-1].op != "read" or known[-1].read != "linearizable":
             return
         last = known[-1]
@@ -143,7 +145,7 @@ class TogetherModel(Model):
     def effect(self, call: Call) -> Effect:
         steps = self._steps[call.line]
         if call.is_unknown:
-            # Steps on other primitives may show it much later, so it is not lazy.
+            # The call may become visible much later, through steps on other primitives, so it is not lazy.
             return Effect(_all_of(_if_applied(call, steps), None), lazy=False)
         results, failed = _outcome(call, len(steps))
         if failed is not None:
@@ -198,7 +200,7 @@ def _outcome(call: Call, count: int) -> Outcome:
 
 
 def _inner(call: Call, step: list[Any], outcome: str, result: Any = None) -> Call:
-    """A step as a call of its own."""
+    """Converts a step of a transaction to a standalone call."""
     inner = Call(
         call.process, call.start_us, step[0], name=step[1], op=step[2], args=step[3:], line=call.line
     )
@@ -207,12 +209,14 @@ def _inner(call: Call, step: list[Any], outcome: str, result: Any = None) -> Cal
 
 
 def _unknown(call: Call, one: _Placed) -> Step:
-    """A change whose result is unknown. It leads to no state where it fails."""
+    """Returns the state transition of a step whose result is unknown. The transition yields no state if the
+    step would fail."""
     return one.model.effect(_inner(call, one.step, "info")).step
 
 
 def _if_applied(call: Call, steps: Sequence[_Placed]) -> list[tuple[int, Step]]:
-    """The changes of steps whose results are unknown."""
+    """Returns (part, state transition) for each step that is a change, assuming that the call took effect
+    with unknown results."""
     return [
         (one.part, _or_from_limbo(_unknown(call, one)) if one.step[2] == "poll" else _unknown(call, one))
         for one in steps
@@ -221,22 +225,26 @@ def _if_applied(call: Call, steps: Sequence[_Placed]) -> list[tuple[int, Step]]:
 
 
 def _or_from_limbo(poll: Step) -> Step:
-    """A poll may also take an element that another call has put back. That is in limbo again."""
+    """Extends a poll step so that it may also take an element that another call has put back. That element is
+    then in limbo (possibly taken) again, so the state stays the same."""
     return lambda state: (*poll(state), state) if state[1] else poll(state)
 
 
 def _stopped(call: Call, before: Sequence[_Placed], last: _Placed) -> Effect:
-    """A transaction whose steps succeed up to one that fails. It changes nothing."""
+    """Returns the effect of a transaction whose steps ``before`` succeed and whose step ``last`` fails. Such
+    a transaction changes nothing."""
     if is_query(last.step) or last.step[0] == "log":
         return _IMPOSSIBLE
-    # Appends never fail, and these are undone: what others have read says nothing about them.
+    # Skip appends: they never fail, and they are rolled back here, so the values that other calls read do not
+    # constrain them.
     first = _all_of(_if_applied(call, [one for one in before if one.step[0] != "log"]), None)
     change = _unknown(call, last)
     return looks(lambda state: any(not change(parts[last.part]) for parts, _ in first(state)))
 
 
 def _all_of(changes: Sequence[tuple[int, Step]], position: int | None) -> Step:
-    """Changes parts, one after the other. ``position``: the revision, if it is known."""
+    """Returns a step that applies the changes to their parts in order. ``position`` is the transaction's
+    revision, or None if unknown."""
 
     def step(state: State) -> States:
         if position is not None and position <= state[1]:

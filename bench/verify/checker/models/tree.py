@@ -62,7 +62,7 @@ class TreeModel(Model):
             if not call.is_unknown and call.result is None:
                 return looks(lambda state: path in dict(state[0]))
             create = revised(lambda held: _created(held, path, value, recursive), revision(call))
-            # Not lazy: a recursive call for a node below would create this one, without its value.
+            # Not lazy: a recursive call on a descendant would create this node without its value.
             return Effect(create, lazy=False)
         if call.op == "put":
             value = freeze(call.args[1])

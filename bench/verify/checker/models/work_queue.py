@@ -1,12 +1,12 @@
-"""The models of a work queue: each task by itself, or all of them together.
+"""The models of a work queue: one for a single task, and one for the whole queue.
 
 Operations: ``submit(value)`` → id, ``take()`` → an object with ``id`` and ``token``; ``complete(id, token)``,
 ``fail(id, token)``, ``release(id, token)`` and ``remove(id)`` → true or false.
 
-These select the staged model: ``submit_many([v, …], priority, delay, ttl)``, ``try_take()`` → null or an
-object with ``id``, ``token`` and ``value``, ``complete_many([[id, token], …])``,
+The following operations select the staged model: ``submit_many([v, …], priority, delay, ttl)``,
+``try_take()`` → null or an object with ``id``, ``token`` and ``value``, ``complete_many([[id, token], …])``,
 ``extend(id, token, limit)``, ``retry(id)``, ``clear([waiting_only])``, ``set_limits(running)``, ``limits()``,
-``get(id)``, ``stats()``, ``tasks()``, ``dead_letters()``, ``expire(token)``. It also knows
+``get(id)``, ``stats()``, ``tasks()``, ``dead_letters()``, ``expire(token)``. That model also supports
 ``fail(id, token[, retry_in])``, ``release`` and ``remove``. All times must outlast the history. Rates and
 attempts are not checked.
 """
@@ -29,12 +29,12 @@ DONE: Final = "done"
 
 
 class TaskModel(Model):
-    """A task, which is given under growing tokens until the holder of the last one completes it. A state is
-    (status, last token).
+    """The model of one task. It is assigned with increasing tokens until the holder of the latest token
+    completes it. A state is (status, last token).
 
-    A worker may lose its task at any time, with its lease or by a timeout. So the next one may get an
-    assigned task, and any call of a worker may return false. A task whose submission is of unknown outcome
-    begins with its first worker.
+    A worker may lose its task at any time, when its lease ends or the task times out. So the next worker may
+    get an assigned task, and any call of a worker may return false. If a submission has an unknown outcome,
+    the task exists from the time that a worker first takes it.
     """
 
     initial: State = (NEW, 0)
@@ -43,7 +43,7 @@ class TaskModel(Model):
         if call.op == "submit":
             return Effect(lambda state: ((WAITING, 0),) if state[0] == NEW else ())
         if call.op == "take":
-            if call.is_unknown:  # Nobody has its token yet, and the next worker gets the task all the same.
+            if call.is_unknown:  # No caller learned the token, and the next worker can take the task anyway.
                 return Effect(lambda state: (state,), changes=False)
             token = number(call, call.result["token"], "the token")
             return Effect(lambda state: ((ASSIGNED, token),) if state[0] != DONE and token > state[1] else ())
@@ -64,7 +64,8 @@ class TaskModel(Model):
 
 
 def _task(call: Call) -> Any:
-    """The id of the task that a call is about; None if no caller learned it."""
+    """Returns the id of the task that a call refers to, or None for a ``submit`` or ``take`` of unknown
+    outcome."""
     if call.op not in ("submit", "take"):
         return call.args[0]
     if call.is_unknown:
