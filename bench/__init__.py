@@ -1,4 +1,4 @@
-"""Tests and measures the whole system. Each folder imports only those above it:
+"""Tests and measures the whole system. Each folder imports only the folders above it in this list:
 
 - ``harness/``: starts processes, parses arguments and writes reports
 - ``verify/``: simulators, faults on real processes, workloads and the checker

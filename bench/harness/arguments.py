@@ -1,4 +1,4 @@
-"""Options and progress messages of the programs."""
+"""Command-line options and progress messages of the benchmark and test programs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def show(text: str) -> None:
 
 
 def option(parser: argparse.ArgumentParser, flag: str, text: str, **more: Any) -> None:
-    """Adds an option. Its help ends with its default."""
+    """Adds an option to ``parser``, and appends the default value to its help text."""
     shown = " (%(default)s)" if more.get("default") is not None else ""
     parser.add_argument(flag, help=text + shown, **more)
 
@@ -31,7 +31,7 @@ def option(parser: argparse.ArgumentParser, flag: str, text: str, **more: Any) -
 
 
 def numbers(text: str) -> list[float]:
-    """Numbers above 0, separated by commas."""
+    """Parses a comma-separated list of positive numbers."""
     try:
         found = [float(part) for part in text.split(",")]
     except ValueError:
@@ -42,7 +42,7 @@ def numbers(text: str) -> list[float]:
 
 
 def number(text: str) -> float:
-    """A number above 0."""
+    """Parses one positive number."""
     found = numbers(text)
     if len(found) != 1:
         raise argparse.ArgumentTypeError(f"{text!r}: expected one number")
@@ -50,7 +50,7 @@ def number(text: str) -> float:
 
 
 def counts(text: str) -> list[int]:
-    """Whole numbers above 0, separated by commas."""
+    """Parses a comma-separated list of positive integers."""
     try:
         found = [int(part) for part in text.split(",")]
     except ValueError:
@@ -61,7 +61,7 @@ def counts(text: str) -> list[int]:
 
 
 def count(text: str) -> int:
-    """A whole number above 0."""
+    """Parses one positive integer."""
     found = counts(text)
     if len(found) != 1:
         raise argparse.ArgumentTypeError(f"{text!r}: expected a whole number")
@@ -69,7 +69,7 @@ def count(text: str) -> int:
 
 
 def seeds(text: str) -> range:
-    """A seed, or the first and the last one."""
+    """Parses one seed, or an inclusive range of seeds such as ``0-99``."""
     first, _, last = text.partition("-")
     if not first.isdecimal() or not (last or first).isdecimal() or int(last or first) < int(first):
         raise argparse.ArgumentTypeError(f"{text!r} is not a range of seeds like 0-99")
@@ -77,7 +77,7 @@ def seeds(text: str) -> range:
 
 
 def minutes(text: str) -> float:
-    """A number of minutes: above 0, and at most a day."""
+    """Parses a positive number of minutes, up to one day."""
     try:
         found = float(text)
     except ValueError:
@@ -88,7 +88,7 @@ def minutes(text: str) -> float:
 
 
 def listed(choices: Collection[str], what: str) -> Callable[[str], list[str]]:
-    """The type for some of ``choices``, separated by commas."""
+    """Returns an argparse type that parses a comma-separated list of names from ``choices``."""
 
     def names(text: str) -> list[str]:
         for name in text.split(","):
@@ -100,7 +100,7 @@ def listed(choices: Collection[str], what: str) -> Callable[[str], list[str]]:
 
 
 def directory(text: str) -> Path:
-    """A directory that exists."""
+    """Parses the path of an existing directory."""
     if not Path(text).is_dir():
         raise argparse.ArgumentTypeError(f"there is no directory {text}")
     return Path(text)

@@ -36,10 +36,11 @@ class Latency(NamedTuple):
 
 
 class BackgroundWriters:
-    """A context in which the callers write. Raises RuntimeError if they fail."""
+    """A context manager that keeps a few callers writing in a child process. Raises RuntimeError if they
+    fail."""
 
     def __init__(self, url: str, callers: int = 4, pause_seconds: float = 0.02) -> None:
-        """``pause_seconds``: between the calls of one caller."""
+        """``pause_seconds`` is how long each caller sleeps between its writes."""
         context = get_context("spawn")
         self._ours, self._theirs = context.Pipe()
         arguments = (url, callers, pause_seconds, self._theirs)
@@ -47,7 +48,7 @@ class BackgroundWriters:
 
     def __enter__(self) -> BackgroundWriters:
         self._process.start()
-        self._theirs.close()  # Otherwise a read would not see the end of the child.
+        self._theirs.close()  # Otherwise a read would not get EOF when the child exits.
         self.take()  # The first answer comes when the callers have connected.
         return self
 
@@ -59,7 +60,7 @@ class BackgroundWriters:
             self._process.join()
 
     def take(self) -> Latency:
-        """The latencies since the last call."""
+        """Returns the latencies of the writes since the previous call, and resets them."""
         try:
             self._ours.send(None)
             return Latency(*self._ours.recv())
@@ -67,14 +68,14 @@ class BackgroundWriters:
             raise RuntimeError("the callers of the small map have exited unexpectedly") from None
 
     def measure(self, seconds: float) -> Latency:
-        """The latencies of the next seconds."""
+        """Waits for ``seconds``, and returns the latencies of the writes during that time."""
         self.take()
         time.sleep(seconds)
         return self.take()
 
 
 def _main(url: str, callers: int, pause_seconds: float, pipe: Connection) -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process ends this one.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process stops this child.
     trio.run(_Callers(callers, pause_seconds).run, url, pipe)
 
 
@@ -85,7 +86,8 @@ class _Callers:
         self._took = HdrHistogram(1, 60_000_000, 3)
 
     async def run(self, url: str, pipe: Connection) -> None:
-        """Writes, and sends the latencies whenever it is asked, until the other end of the pipe is closed."""
+        """Runs the writers, and answers each request on ``pipe`` with their latencies, until its other end is
+        closed."""
         async with connect(url) as client, trio.open_nursery() as nursery:
             entries = client.map("others")
             await entries.put("first", "x")

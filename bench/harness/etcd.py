@@ -1,4 +1,5 @@
-"""Starts etcd servers, which sync every write: etcd 3.6 if it is built, or else Debian's."""
+"""Starts etcd servers, which sync every write. Uses etcd 3.6 if it has been built, and otherwise Debian's
+etcd."""
 
 from __future__ import annotations
 
@@ -22,16 +23,16 @@ from quorate.bench.harness.servers import (
 )
 
 NATIVE: Final = Path(sys.prefix) / "peers"
-"""``make install-peers`` puts the programs in Go and Java here, in the virtual environment."""
+"""The directory in the virtual environment where ``make install-peers`` puts the Go and Java programs."""
 _SOURCES: Final = Path(__file__).parents[1] / "load" / "peers" / "native"
 GO_MODULE: Final = _SOURCES / "etcd" / "go.mod"
 MEMBER: Final = _SOURCES / "etcd-member"
-"""A program in Go that is a server of etcd 3.6."""
+"""The source of a Go program that runs an etcd 3.6 server."""
 SYNCS: Final = re.compile(
     r"^etcd_disk_(?:wal_fsync|backend_commit)_duration_seconds_count (\S+)$", re.MULTILINE
 )
 QUOTA_BYTES: Final = 8 << 30
-"""The default of 2 GB would end long loads with large values."""
+"""etcd's storage quota. Long loads with large values would exceed its default of 2 GB."""
 
 
 def find_etcd() -> str | None:
@@ -56,8 +57,8 @@ def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Serv
 
 
 def build_member() -> Path:
-    """Builds the server of etcd 3.6 beside the load generators, unless it is up to date. Raises
-    RuntimeError."""
+    """Builds the etcd 3.6 server in the directory of the load generators, unless it is up to date, and
+    returns its path. Raises RuntimeError."""
     go, program = find_program("go"), NATIVE / "etcd-member"
     if go is None:
         raise RuntimeError("etcd 3.6 is built with Go, which is not installed")
@@ -68,7 +69,8 @@ def build_member() -> Path:
 
 
 def command(names: list[str], clients: list[int], peers: list[int], number: int, data: Path) -> list[str]:
-    """The command line of one server."""
+    """Returns the command line of the server at index ``number``. ``clients`` and ``peers`` are the ports of
+    all servers."""
     cluster = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in zip(names, peers, strict=True))
     client, peer = f"http://127.0.0.1:{clients[number]}", f"http://127.0.0.1:{peers[number]}"
     return [
@@ -104,29 +106,29 @@ def etcd_serves(address: str) -> bool:
 
 
 def etcd_leads(address: str) -> bool:
-    """Whether a server leads. Raises OSError."""
+    """Whether the server at ``address`` is the leader. Raises OSError."""
     status = ask(f"http://{address}/v3/maintenance/status", {})
     return bool(status["leader"] == status["header"]["member_id"])
 
 
 def etcd_syncs(address: str) -> int:
-    """Syncs of a server's log and commits of its database since it started. Raises OSError."""
+    """Returns a server's number of log syncs plus database commits since it started. Raises OSError."""
     found = SYNCS.findall(ask_text(f"http://{address}/metrics"))
     return sum(int(float(count)) for count in found)
 
 
 def etcd_version() -> str:
-    """``etcd 3.6.4``, or ``etcd`` if it is not installed."""
+    """Returns etcd's name and version, such as ``etcd 3.6.4``, or just ``etcd`` if it is not installed."""
     found = re.search(r"etcd Version: (\S+)", said([find_etcd() or "etcd", "--version"]))
     return f"etcd {found[1]}" if found else "etcd"
 
 
 def etcd_go_version() -> str:
-    """The version of the server, and of the client in Go."""
+    """The versions of the etcd server and of its Go client, as one string."""
     return f"{etcd_version()}, {go_client_version()}"
 
 
 def go_client_version() -> str:
-    """The version of the client in Go."""
+    """The version of etcd's Go client, as given in ``go.mod``."""
     found = re.search(r"^\s*go\.etcd\.io/etcd/client/v3 v(\S+)", GO_MODULE.read_text(), re.MULTILINE)
     return f"client/v3{f' {found[1]}' if found else ''} (Go)"

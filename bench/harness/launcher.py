@@ -2,7 +2,7 @@
 
 A child's standard error goes to a file, never to a pipe: nothing reads it while the child runs, and a full
 pipe would block the child. The file's last line explains most failures, so error messages quote it.
-``launcher_async.py`` has the same for trio tasks.
+``launcher_async.py`` has the equivalent functions for trio tasks.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ def bench_command(module: str, *arguments: str) -> list[str]:
 
 
 def environment(code: Path = CODE) -> dict[str, str]:
-    """A child's environment. It imports Quorate from ``code``, and cannot reach the user's cluster by
-    mistake."""
+    """Returns the environment for a child process. The child imports Quorate from ``code``, and has no
+    ``QUORATE_URL``, so it cannot reach the user's cluster by mistake."""
     kept = {name: value for name, value in os.environ.items() if name != "QUORATE_URL"}
     return {**kept, "PYTHONPATH": str(code)}
 
@@ -59,14 +59,14 @@ def find_program(name: str) -> str | None:
 
 @contextmanager
 def a_directory(parent: Path | None = None) -> Iterator[Path]:
-    """A new directory that is removed at the end."""
+    """Yields a new temporary directory, and removes it when the block exits."""
     with TemporaryDirectory(prefix="quorate-bench-", dir=parent, ignore_cleanup_errors=True) as name:
         yield Path(name)
 
 
 def run(command: Sequence[str], what: str = "", *, input: str = "", **options: Any) -> str:
-    """Runs a command to its end, and returns its output. Raises RuntimeError if it fails. ``what`` replaces
-    the command line in that message. ``options`` are those of ``Popen``."""
+    """Runs a command to completion, and returns its output. Raises RuntimeError if it fails. ``what``
+    replaces the command line in that message. ``options`` are passed to ``Popen``."""
     options.setdefault("env", environment())
     done = subprocess.run(command, input=input, capture_output=True, text=True, check=False, **options)
     if done.returncode:
@@ -75,7 +75,7 @@ def run(command: Sequence[str], what: str = "", *, input: str = "", **options: A
 
 
 def wait_until(holds: Callable[[], object], what: str, poll_seconds: float = 0.05) -> None:
-    """Polls a condition until it holds. Raises RuntimeError, which names ``what``."""
+    """Polls a condition until it is true. On timeout, raises RuntimeError with ``what`` in its message."""
     deadline = time.monotonic() + WAIT_SECONDS
     while not holds():
         if time.monotonic() > deadline:
@@ -84,17 +84,17 @@ def wait_until(holds: Callable[[], object], what: str, poll_seconds: float = 0.0
 
 
 def last_words(log: Path, start: int = 0, lines: int = 1) -> str:
-    """The last lines of a log, behind the offset ``start``."""
+    """Returns the last ``lines`` lines of a log, ignoring everything before the byte offset ``start``."""
     text = log.read_bytes()[start:].decode(errors="replace")
     return "\n".join(text.strip().splitlines()[-lines:]) or "no message"
 
 
 class Child:
-    """One start of a program."""
+    """A child process whose output is appended to a log file. A restart needs a new instance."""
 
     def __init__(self, command: Sequence[str], log: Path, **options: Any) -> None:
-        """Appends the program's output to ``log``, which its earlier starts may share. ``options`` are those
-        of ``Popen``. Raises OSError."""
+        """Starts the program, and appends its output to ``log``, which may also hold the output of earlier
+        runs. ``options`` are passed to ``Popen``. Raises OSError."""
         self._log: Final = log
         with log.open("ab") as file:
             self._log_start: Final = file.tell()
@@ -102,13 +102,13 @@ class Child:
             self.process: Final[subprocess.Popen[bytes]] = subprocess.Popen(command, stderr=file, **options)
 
     def said(self) -> str:
-        """The log since this start."""
+        """Returns everything that this process has logged."""
         with self._log.open("rb") as log:
             log.seek(self._log_start)
             return log.read().decode(errors="replace")
 
     def last_words(self) -> str:
-        """The last line that this start has logged."""
+        """Returns the last line that this process has logged."""
         return last_words(self._log, self._log_start)
 
     def wait_until(self, is_ready: Callable[[], bool], name: str) -> None:

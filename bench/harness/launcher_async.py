@@ -1,7 +1,7 @@
-"""Child processes for trio tasks, which must not block while faults and clients go on.
+"""Starts child processes from trio tasks, without blocking the tasks that inject faults and run clients.
 
-This is apart from ``launcher.py`` because the load generators of other systems import that, and trio would
-add to their measured memory.
+This is separate from ``launcher.py`` because the load generators of other systems import that module, and
+trio would add to their measured memory.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from quorate.bench.harness.launcher import environment
 
 
 async def spawn(command: Sequence[str], log: Path | None = None, stdout: Any = PIPE) -> trio.Process:
-    """Starts a program with a pipe as its input. Its standard error is appended to ``log``, or is ours."""
+    """Starts a program with a pipe as its input. Its standard error is appended to ``log``, or inherited if
+    ``log`` is None."""
     with log.open("ab") if log else nullcontext() as errors:
         return await trio.lowlevel.open_process(
             command, stdin=PIPE, stdout=stdout, stderr=errors, env=environment()
@@ -37,7 +38,7 @@ async def reap(process: trio.Process) -> int:
 async def running(
     command: Sequence[str], log: Path | None = None, stdout: Any = PIPE
 ) -> AsyncIterator[trio.Process]:
-    """Runs a program during a block, and kills it at the end."""
+    """Runs a program for the duration of a ``with`` block, and kills it when the block exits."""
     process = await spawn(command, log, stdout)
     try:
         yield process
@@ -48,7 +49,7 @@ async def running(
 
 
 async def lines(pipe: trio.abc.ReceiveStream | None) -> AsyncIterator[bytes]:
-    """The complete lines that arrive on a pipe."""
+    """Yields the complete lines that arrive on a pipe."""
     assert pipe is not None
     rest = b""
     async for data in pipe:

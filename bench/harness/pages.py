@@ -1,4 +1,4 @@
-"""The frame of all HTML reports. Each is one file that loads nothing else."""
+"""The page template of all HTML reports. Each report is one self-contained file."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ section{margin:14px 0 18px}svg{display:block;width:100%;height:auto}
 svg text{font:10px system-ui,sans-serif;fill:var(--soft)}
 ul{margin:2px 0 0;padding-left:46px;color:var(--soft);font-size:12px}summary{color:var(--soft);cursor:pointer}
 """
-"""The style of reports on runs."""
+"""The style sheet of the reports on runs."""
 
 
 def document(title: str, style: str, body: str) -> str:
-    """A page around ``body``, which is HTML."""
+    """Wraps the HTML fragment ``body`` in a complete page."""
     return (
         '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">\n'
         '<meta name="viewport" content="width=device-width, initial-scale=1">\n'

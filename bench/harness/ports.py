@@ -12,11 +12,13 @@ HOST: Final = "127.0.0.1"
 PEER_PORTS: Final = 100
 """The offset from a node's client port to its peer port."""
 _CANDIDATES: Final = range(31000, 31900, 10)
-"""Below the ephemeral ports, so that no outgoing connection takes a port before its server binds it."""
+"""The base ports to try. They are below the ephemeral range, so that no outgoing connection takes a port
+before its server binds it."""
 
 
 def free_port(offsets: Collection[int]) -> int:
-    """A port for which the ports at all ``offsets`` are free now. Raises OSError."""
+    """Returns a base port such that base + offset is currently free for each of ``offsets``. Raises
+    OSError."""
     # The random order makes it unlikely that two programs choose one port before either has bound it.
     for port in random.sample(_CANDIDATES, len(_CANDIDATES)):
         if all(_is_free(port + offset) for offset in offsets):
@@ -25,21 +27,21 @@ def free_port(offsets: Collection[int]) -> int:
 
 
 def free_ports(count: int) -> list[int]:
-    """Consecutive free ports. Raises OSError."""
+    """Returns ``count`` consecutive free ports. Raises OSError."""
     low = free_port(range(count))
     return list(range(low, low + count))
 
 
 def free_node_port(nodes: int, *more: int) -> int:
-    """The first client port of consecutive nodes. Their peer ports and the offsets ``more`` are free, too.
-    Raises OSError."""
+    """Returns the first of ``nodes`` consecutive free client ports. The matching peer ports, and the ports at
+    any further offsets given, are free too. Raises OSError."""
     return free_port([*range(nodes), *range(PEER_PORTS, PEER_PORTS + nodes), *more])
 
 
 @contextmanager
 def reserved_ports() -> Iterator[int]:
-    """The first of nine consecutive ports. :func:`free_port` skips them even while their servers are down,
-    because the port before them stays bound."""
+    """Reserves nine consecutive ports, and yields the first. :func:`free_port` skips them even while their
+    servers are down, because the port before them stays bound."""
     port = free_port(range(10))
     with socket.create_server((HOST, port)):
         yield port + 1

@@ -17,11 +17,12 @@ from quorate.shards.requirements import require_linux, require_rocksdb
 FAILURES: Final = (RuntimeError, QuorateError, OSError)
 """The expected errors of nodes and their loads. Any other error is a bug, and keeps its traceback."""
 INTERRUPTED: Final = 130
-"""Exit code."""
+"""The exit code after Ctrl-C or SIGTERM."""
 
 
 class Program(argparse.ArgumentParser):
-    """Parses the options of one program, and runs it. ``name`` is the public one, such as ``growth``."""
+    """Parses the options of one program, and runs it. ``name`` is the program's public name, such as
+    ``growth``."""
 
     def __init__(self, name: str, description: str | None, epilog: str | None = None) -> None:
         self.name: Final = f"quorate.bench.{name}"
@@ -29,8 +30,8 @@ class Program(argparse.ArgumentParser):
 
     @contextmanager
     def running(self, words: Sequence[str] | None = None, options: Any = None) -> Iterator[Any]:
-        """Yields the parsed options to the program's body. SIGTERM interrupts the body as Ctrl-C does, and an
-        expected error exits with one line."""
+        """Parses the command line ``words``, and yields the options to the program's body. SIGTERM interrupts
+        the body as Ctrl-C does, and an expected error exits with a one-line message."""
         parsed = self.parse_args(words, options)
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         end_by_term()
@@ -45,7 +46,8 @@ class Program(argparse.ArgumentParser):
 
     @contextmanager
     def failing_in_one_line(self, *failures: type[Exception]) -> Iterator[None]:
-        """Exits with code 130 after an interrupt, and with 1 after ``failures`` or :data:`FAILURES`."""
+        """Turns errors in the block into a one-line message and an exit code: 130 for an interrupt, and 1 for
+        ``failures`` or :data:`FAILURES`."""
         try:
             yield
         except BaseException as error:
@@ -59,17 +61,19 @@ class Program(argparse.ArgumentParser):
 
 
 def require(name: str, module: str, extra: str) -> None:
-    """Exits with one line if ``module`` is missing, which Quorate's ``extra`` installs. A package calls this
-    in its ``__init__.py``, which runs before its other modules can fail to import ``module``."""
+    """Exits with a one-line message if ``module`` is missing. ``extra`` is the Quorate extra that installs
+    it. A package calls this in its ``__init__.py``, which runs before its other modules can fail to import
+    ``module``."""
     if find_spec(module) is None:
         raise SystemExit(f"quorate.bench.{name} needs the module {module}; {how_to_add(extra)}")
 
 
 def end_by_term() -> None:
     """Makes SIGTERM interrupt the program as Ctrl-C does, so that it stops its servers."""
-    # A shell has its background commands ignore SIGINT, and so SIGTERM would do nothing.
+    # A shell starts background commands with SIGINT ignored. Restore the handler, because SIGTERM is
+    # forwarded as SIGINT.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    # Not KeyboardInterrupt: trio has its own handler for SIGINT.
+    # Raise SIGINT instead of KeyboardInterrupt, because trio has its own handler for SIGINT.
     signal.signal(signal.SIGTERM, lambda number, frame: signal.raise_signal(signal.SIGINT))
 
 
@@ -81,5 +85,5 @@ def causes(error: BaseException) -> list[BaseException]:
 
 
 def first_cause(error: BaseException) -> BaseException:
-    """The first of :func:`causes`."""
+    """Returns the first error within nested exception groups, or ``error`` itself if it is not a group."""
     return causes(error)[0]

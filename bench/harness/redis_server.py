@@ -15,7 +15,7 @@ from quorate.bench.harness.servers import Servers
 @contextmanager
 def redis_server(directory: Path, otherwise: str) -> Iterator[str]:
     """Yields the URL of one server that writes nothing to disk. Raises RuntimeError if the server or its
-    client is missing; ``otherwise`` tells the user how to do without."""
+    client is missing; ``otherwise`` is the part of that message that says how to run without Redis."""
     if find_spec("redis") is None:
         raise RuntimeError(f"the client for Redis is missing; run pip install redis, or {otherwise}")
     program = find_program("redis-server")

@@ -19,9 +19,9 @@ import msgspec
 from quorate.bench.harness.launcher import WAIT_SECONDS, Child, last_words
 
 STOP_SECONDS: Final = 20.0
-"""For a server to exit before it is killed."""
+"""How long a server may take to exit before it is killed."""
 WORDS_LINES: Final = 6
-"""Lines of a server's output in the error when it does not start."""
+"""How many lines of a server's output the error message quotes if the server does not start."""
 
 
 class Servers:
@@ -33,11 +33,11 @@ class Servers:
         leads: Callable[[str], bool] = lambda address: False,
         stop_seconds: float = STOP_SECONDS,
     ) -> None:
-        """``leads``: whether the server at an address leads. It may raise OSError."""
+        """``leads`` returns whether the server at an address is the leader. It may raise OSError."""
         self._stop_seconds: Final = stop_seconds
         self.directory: Final = directory
         self.addresses: Sequence[str] = ()
-        """For clients: of each node, or only of the one that accepts them."""
+        """The addresses for clients: one for each node, or just one if only that node accepts clients."""
         self._leads: Final = leads
         self._children: Final[dict[str, Child]] = {}
         self._commands: Final[dict[str, tuple[Sequence[str], Mapping[str, str] | None]]] = {}
@@ -47,7 +47,7 @@ class Servers:
 
     @property
     def pids(self) -> list[int]:
-        """The processes, in the order in which they were started."""
+        """The servers' process ids, in the order in which they were started."""
         return [child.process.pid for child in self._children.values()]
 
     @property
@@ -56,7 +56,8 @@ class Servers:
         return ",".join(address for address, _ in self.placed())
 
     def placed(self) -> list[tuple[str, int | None]]:
-        """Addresses with their processes, if each has one. The current leader comes first."""
+        """Returns pairs of address and process id, with the current leader first. The ids are None unless
+        there is one address for each process."""
         pids = self.pids if len(self.addresses) == len(self._children) else [None] * len(self.addresses)
         return sorted(zip(self.addresses, pids, strict=True), key=self._follows)
 
@@ -67,7 +68,8 @@ class Servers:
             return True
 
     def start(self, name: str, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
-        """Starts a server, and does not wait for it. Raises RuntimeError after it has stopped the others."""
+        """Starts a server without waiting for it. If it cannot be started, stops the other servers and raises
+        RuntimeError."""
         self._commands[name] = command, environment
         self._log(name).write_text(f"$ {shlex.join(command)}\n")
         try:
@@ -79,14 +81,14 @@ class Servers:
     def restart(self, name: str) -> None:
         """Starts a server that is not running."""
         command, environment = self._commands[name]
-        # A process group of its own keeps Ctrl-C away from the server. So would a session, but the kernel
-        # shares CPU time among sessions before it shares it among processes.
+        # A separate process group keeps Ctrl-C from reaching the server. A separate session would too, but it
+        # would change scheduling: the kernel divides CPU time among sessions first, and then among processes.
         self._children[name] = Child(
             command, self._log(name), env=environment, cwd=self.directory, process_group=0
         )
 
     def send_signal(self, name: str, number: signal.Signals) -> None:
-        """Sends a signal to a server, unless it has exited. After SIGKILL, waits until it has."""
+        """Sends a signal to a server, unless it has exited. After SIGKILL, waits for it to exit."""
         self._children[name].process.send_signal(number)
         if number == signal.SIGKILL:
             self._children[name].process.wait()
@@ -105,8 +107,8 @@ class Servers:
                 self.restart(name)
 
     def wait(self, is_ready: Callable[[], bool], seconds: float = WAIT_SECONDS) -> None:
-        """Waits until ``is_ready`` returns True. It may raise OSError until then. Stops all servers and
-        raises RuntimeError if one exits, or after ``seconds``."""
+        """Polls ``is_ready`` until it returns True; an OSError from it counts as not ready. Stops all servers
+        and raises RuntimeError if a server exits, or after ``seconds``."""
         deadline = time.monotonic() + seconds
         why = f"not all of {', '.join(self._children)} served within {seconds:.0f} s"
         while time.monotonic() < deadline:
@@ -123,7 +125,8 @@ class Servers:
         raise RuntimeError(f"{why}\n{said}")
 
     def stop(self) -> None:
-        """Stops the servers, and waits for them. An interrupt meanwhile kills them. Safe to repeat."""
+        """Stops the servers, and waits for them. An interrupt during the wait kills them. Safe to call
+        repeatedly."""
         with self._lock:
             self._is_stopped = True
         try:
@@ -147,21 +150,23 @@ class Servers:
         return self.directory / f"{name}.log"
 
     def last_words(self) -> str:
-        """The last output of the servers that have exited, or of all servers if none has."""
+        """Returns the last lines of output of the servers that have exited, or of all servers if none has."""
         names = self._exited() or self._children
         return "\n".join(f"{name}:\n{last_words(self._log(name), lines=WORDS_LINES)}" for name in names)
 
 
 class CountingServers(Servers):
-    """Servers that count their syncs."""
+    """Servers that report how many disk syncs they have made."""
 
     def __init__(self, directory: Path, leads: Callable[[str], bool], counts: Callable[[str], int]) -> None:
-        """``counts``: the syncs of the server at an address since it started. It may raise OSError."""
+        """``counts`` returns the number of disk syncs of the server at an address since it started. It may
+        raise OSError."""
         super().__init__(directory, leads)
         self._counts: Final = counts
 
     def syncs(self) -> int:
-        """Syncs of all servers since they started. Raises RuntimeError if one does not answer."""
+        """Returns the total number of disk syncs since the servers started. Raises RuntimeError if a server
+        does not answer."""
         try:
             return sum(map(self._counts, self.addresses))
         except OSError as error:
@@ -169,12 +174,13 @@ class CountingServers(Servers):
 
 
 def node_names(nodes: int) -> list[str]:
-    """``n1``, ``n2``, ``n3``."""
+    """Returns the names ``n1``, ``n2`` and so on, one for each node."""
     return [f"n{number + 1}" for number in range(nodes)]
 
 
 def make_directory(parent: Path, name: str) -> Path:
-    """A new directory for a node. Raises RuntimeError if it exists and is not empty."""
+    """Creates a node's directory, and returns its absolute path. Raises RuntimeError if it exists and is not
+    empty."""
     path = parent / name
     path.mkdir(parents=True, exist_ok=True)
     if any(path.iterdir()):
@@ -183,7 +189,7 @@ def make_directory(parent: Path, name: str) -> Path:
 
 
 def said(command: Sequence[str]) -> str:
-    """The output of a program. Empty if it cannot run."""
+    """Runs a program, and returns its output. Returns an empty string if it cannot run or times out."""
     try:
         done = subprocess.run(
             command,
@@ -200,12 +206,12 @@ def said(command: Sequence[str]) -> str:
 
 
 def ask(url: str, body: object = None) -> Any:
-    """The JSON answer to a GET, or to a POST of ``body``. Raises OSError."""
+    """Sends a GET, or a POST if ``body`` is given, and returns the decoded JSON response. Raises OSError."""
     return msgspec.json.decode(ask_text(url, None if body is None else msgspec.json.encode(body)))
 
 
 def ask_text(url: str, body: bytes | None = None) -> str:
-    """The answer to a GET, or to a POST of ``body``. Raises OSError."""
+    """Sends a GET, or a POST if ``body`` is given, and returns the response as text. Raises OSError."""
     with urllib.request.urlopen(urllib.request.Request(url, data=body), timeout=5) as answer:
         text: str = answer.read().decode()
     return text

@@ -1,1 +1,2 @@
-"""Nodes for measurements and tests, each a process of ``quorate serve`` that is started and stopped alone."""
+"""Nodes for benchmarks and tests. Each is a ``quorate serve`` process that can be started and stopped
+separately."""

@@ -13,7 +13,7 @@ from quorate.bench.harness.nodes.process import START_SECONDS, NodeProcess
 from quorate.bench.harness.ports import PEER_PORTS
 
 NAMES: Final = ("n1", "n2", "n3")
-"""The nodes of a cluster, unless it has another number of them."""
+"""The node names of a cluster of the default size."""
 
 
 class Cluster:
@@ -35,14 +35,14 @@ class Cluster:
         return self.port + self.names.index(name)
 
     def url(self, *names: str) -> str:
-        """The URL of some nodes; of all if none is named."""
+        """Returns the URL of the named nodes, or of all nodes if ``names`` is empty."""
         return "quorate://" + ",".join(f"127.0.0.1:{self._port(name)}" for name in names or self.names)
 
     def start(
         self, *names: str, code: Path = CODE, more: Sequence[str] = (), folder: Path | None = None
     ) -> None:
-        """Starts nodes by the same command each time, and does not wait for them. ``more``: other options.
-        ``code`` and ``folder``: as for :class:`NodeProcess`."""
+        """Starts nodes without waiting for them. A node gets the same command line at every start, plus the
+        options in ``more``. ``code`` and ``folder`` are passed to :class:`NodeProcess`."""
         for name in names:
             self.nodes[name] = NodeProcess(
                 [
@@ -67,7 +67,7 @@ class Cluster:
             self.nodes[name].wait_until_ready(seconds)
 
     def stop(self) -> None:
-        """Stops every node, also frozen ones."""
+        """Stops every node, including those frozen by SIGSTOP."""
         # All get the signal before the first wait, so that they shut down in parallel.
         for node in self.nodes.values():
             node.process.send_signal(signal.SIGCONT)

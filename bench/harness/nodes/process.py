@@ -14,11 +14,11 @@ from typing import IO, Final, cast
 from quorate.bench.harness.launcher import CODE, COMMAND, Child, environment
 
 START_SECONDS: Final = 60.0
-"""For a node to serve, even on a busy host."""
+"""How long to wait for a node to start serving. It is long enough for a busy host."""
 
 
 class NodeProcess(Child):
-    """One start of a node."""
+    """A ``quorate serve`` process. A restart of the node needs a new instance."""
 
     def __init__(
         self,
@@ -31,8 +31,9 @@ class NodeProcess(Child):
         log_level: str = "error",
         variables: Mapping[str, str] | None = None,
     ) -> None:
-        """``until_eof``: the node exits with this process, even if that is killed. ``code``: the folder with
-        the packages that it runs. ``folder``: its working directory. ``variables``: added to its environment.
+        """``until_eof``: the node exits when its parent process does, even if the parent is killed. ``code``:
+        the folder with the packages that it runs. ``folder``: its working directory. ``variables``: added to
+        its environment.
         """
         self._output = b""
         more = ["--until-eof"] if until_eof else []
@@ -46,8 +47,8 @@ class NodeProcess(Child):
         )
 
     def wait_until_ready(self, seconds: float = START_SECONDS) -> str:
-        """Waits until the node serves, and returns the line that says so. Raises RuntimeError with its errors
-        if it does not."""
+        """Waits until the node serves, and returns the line that says so. Raises RuntimeError with the node's
+        last log line if it exits or times out."""
         stdout = cast(IO[bytes], self.process.stdout)
         deadline = time.monotonic() + seconds
         while not self._output.endswith(b"\n"):
@@ -68,7 +69,8 @@ class NodeProcess(Child):
         return self._output.rpartition(b"\n")[0].rpartition(b"\n")[2].decode()
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """Also closes the pipes, but only after the exit: with ``until_eof``, that would stop the node."""
+        """Stops the node, and returns its exit code. Closes the pipes only after the exit, because with
+        ``until_eof`` closing them would itself stop the node."""
         try:
             return super().end(number)
         finally:

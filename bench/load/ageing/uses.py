@@ -16,18 +16,19 @@ _STEPS: Final = 125
 
 
 class Use(NamedTuple):
-    """The load on one type."""
+    """How the benchmark writes, removes and reads one data type."""
 
     churn: Callable[[Client, range], Awaitable[None]]
-    """Writes an element for each of these new numbers, and removes as many."""
+    """Writes one element for each number in the range, and removes equally many elements."""
     read: Callable[[Client], Awaitable[object]]
-    """Reads where the elements were removed."""
+    """Reads the part of the data from which elements were removed."""
     elements: int = 1000
-    """Numbers for each call of ``churn``."""
+    """How many elements each call of ``churn`` writes."""
 
 
 async def fill(client: Client) -> None:
-    """Writes the live data. Keys come and go between ``a`` and ``z``."""
+    """Writes the permanent data: the keys ``a`` and ``z``. The keys that are later written and removed sort
+    between them."""
     await client.sorted_map("sorted_map", partitions=1).put_many({"a": _VALUE, "z": _VALUE})
     await client.sorted_set("sorted_set", partitions=1).add_all(["a", "z"])
     await client.map("timers", partitions=1).put_many({"a": _VALUE, "z": _VALUE})

@@ -1,4 +1,4 @@
-"""Profiles of nodes and their client under load: py-spy takes samples, and each is counted for a step."""
+"""Profiles nodes and their client under load with py-spy, and attributes each sample to a step of a write."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from typing import Final
 from quorate.bench.harness.launcher import CODE
 
 RATE: Final = 199
-"""Samples a second of each process. py-spy stops the process for some hundred microseconds to take one."""
+"""Samples per second of each process. py-spy pauses the process for a few hundred microseconds for each
+sample."""
 END_SECONDS: Final = 120.0
-"""For py-spy to write its file."""
+"""How long to wait for py-spy to write its file and exit."""
 REST: Final = "the rest"
 STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "decode and encode": (
@@ -51,7 +52,7 @@ STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "rounds": ("shards/",),
     REST: ("bench/",),
 }
-"""Steps of a write, each with the beginnings of the names of its modules and libraries. The first step
+"""Steps of a write, each with the name prefixes of its modules and libraries. The first step
 that matches counts, so a module must come before its folder."""
 
 _FRAME: Final = re.compile(r"(?P<name>.*) \((?P<place>[^()]*)\)")
@@ -83,7 +84,7 @@ _SYSTEM_CALLS: Final = frozenset(
 
 
 class CannotProfile(RuntimeError):
-    """py-spy is missing or failed, and the text says why."""
+    """py-spy is missing or has failed. The message gives the reason."""
 
 
 def find_spy() -> str:
@@ -96,7 +97,7 @@ def find_spy() -> str:
 
 
 class Profiling:
-    """Records some processes, and the one that makes the load, from the end of its warm-up on; see
+    """Profiles some processes and the load generator with py-spy, starting when the warm-up ends. See
     :class:`quorate.bench.load.runs.runner.Observer`."""
 
     def __init__(self, files: Mapping[int, Path], loader: Path, seconds: float, format: str) -> None:
@@ -133,7 +134,7 @@ class Profiling:
         self._is_warm = True
 
     def end(self) -> None:
-        """py-spy ends by itself, before the load does."""
+        """Does nothing, because py-spy exits by itself before the load ends."""
 
     def finish(self) -> None:
         """Waits until all profiles are written. Raises CannotProfile."""
@@ -148,7 +149,7 @@ class Profiling:
                 )
 
     def close(self) -> None:
-        """Ends py-spy if it still runs."""
+        """Kills any py-spy process that is still running."""
         for process in self._running:
             if process.poll() is None:
                 process.kill()
@@ -156,10 +157,10 @@ class Profiling:
 
 
 def count_steps(stacks: str, *, client: bool, compiled: Sequence[str] | None = None) -> dict[str, int]:
-    """How often the first thread was seen in each step, from the lines of ``py-spy record --format raw``.
+    """Counts the main thread's samples in each step, from the output of ``py-spy record --format raw``.
 
-    A stack belongs to the step of its innermost frame that has one. Stacks that end in a system call are left
-    out. ``compiled``: the modules that mypyc has compiled; those of this installation by default.
+    A stack belongs to the step of its innermost frame that maps to a step. Stacks that end in a system call
+    are left out. ``compiled``: the modules that mypyc has compiled; those of this installation by default.
     """
     found: Counter[str] = Counter()
     modules = tuple(compiled_modules() if compiled is None else compiled)
@@ -182,7 +183,8 @@ def _is_system_call(frame: str) -> bool:
 
 @cache
 def _step(frame: str, compiled: tuple[str, ...]) -> str | None:
-    """The step of one frame; None if it works for its caller, as the interpreter does."""
+    """Returns the step of a stack frame, or None if the frame's time counts for its caller, as interpreter
+    frames do."""
     match = _FRAME.fullmatch(frame)
     if match is None:
         return None
@@ -197,8 +199,8 @@ def _step(frame: str, compiled: tuple[str, ...]) -> str | None:
 
 
 def _module(function: str, compiled: Sequence[str]) -> str:
-    """The module of a function that mypyc has compiled. Its name in C begins with as many of the last
-    parts of the module's name as tell it apart from the others: ``peers___queue___PeerQueue___put``."""
+    """Returns the module of a function that mypyc has compiled, or an empty string. The function's C name
+    begins with the shortest suffix of the module path that is unique: ``peers___queue___PeerQueue___put``."""
     parts = function.split("___")
     for length in range(len(parts) - 1, 0, -1):
         ending = "/" + "/".join(parts[:length])
@@ -209,6 +211,6 @@ def _module(function: str, compiled: Sequence[str]) -> str:
 
 
 def compiled_modules() -> list[str]:
-    """The compiled modules of this installation, as ``shards/engine/engine``."""
+    """The compiled modules of this installation, as paths such as ``shards/engine/engine``."""
     home = CODE / "quorate"
     return [str(file.relative_to(home)).partition(".")[0] for file in home.rglob("*.so")]

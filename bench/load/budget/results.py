@@ -1,4 +1,5 @@
-"""Where the CPU time of one write goes, as it is kept in a file."""
+"""The records in the result file of the budget benchmark, which shows where the CPU time of one write
+goes."""
 
 from __future__ import annotations
 
@@ -24,16 +25,16 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
     """CPU time of one process, as the kernel counts it for each thread."""
 
     user: float = 0.0
-    """First thread, in the program."""
+    """The main thread's user time."""
     system: float = 0.0
-    """First thread, in the kernel."""
+    """The main thread's system time."""
     sync: float = 0.0
-    """The thread that syncs the log, and any others but RocksDB's."""
+    """The time of the thread that syncs the log, and of all other background threads except RocksDB's."""
     rocksdb: float = 0.0
 
     @property
     def total(self) -> float:
-        """Of all threads."""
+        """The CPU time of all threads together."""
         return self.user + self.system + self.sync + self.rocksdb
 
 
@@ -59,37 +60,37 @@ def between(pid: int, before: Mapping[int, ThreadTimes], after: Mapping[int, Thr
 
 
 class Accounting:
-    """Takes the accounts of the servers and of their client; see
+    """Measures the CPU time of the servers and of their client. See
     :class:`quorate.bench.load.runs.runner.Observer`."""
 
     def __init__(self, servers: Sequence[int]) -> None:
         self._servers: Final = servers
         self._before: dict[int, dict[int, ThreadTimes]] = {}
         self.found: list[Account] = []
-        """Of each server in order, then of the client."""
+        """The CPU time of each server in order, followed by that of the client."""
 
     def begin(self, loader: int) -> None:
-        """Counts from here on."""
+        """Starts the measurement by recording each thread's CPU time so far."""
         self._before = {pid: threads(pid) for pid in (*self._servers, loader)}
 
     def end(self) -> None:
-        """Counts until here."""
+        """Ends the measurement, and stores each process's CPU time since :meth:`begin`."""
         self.found = [between(pid, before, threads(pid)) for pid, before in self._before.items()]
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):
-    """One process under one load."""
+    """The CPU time of one process under one load."""
 
     process: str
-    """``client``, ``leading node`` or ``other node``, which is the mean of the others."""
+    """``client``, ``leading node`` or ``other node``. The last stands for the mean of the remaining nodes."""
     account: Account
     """Microseconds for each write."""
     samples: dict[str, int] = {}
-    """How often the profiler saw the first thread in each step. Empty without a profiler."""
+    """How often the profiler saw the main thread in each step. Empty without a profiler."""
 
     def steps(self) -> dict[str, float]:
-        """Microseconds for each write, by step. Samples divide only the time that the first thread spends
-        in the program; the rest is as the kernel counts it."""
+        """Returns the microseconds per write for each step. Only the main thread's user time is split
+        according to the profiler's samples; the other times come from the kernel's counters."""
         found = dict.fromkeys(ALL_STEPS, 0.0)
         total = sum(self.samples.values())
         for step, count in (self.samples or {REST: 1}).items():
@@ -98,7 +99,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Loaded(msgspec.Struct, frozen=True, kw_only=True):
-    """One load."""
+    """The results of one load with a given number of callers."""
 
     callers: int
     operations_per_second: float
@@ -115,12 +116,12 @@ class Loaded(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Budget(msgspec.Struct, kw_only=True):
-    """All loads."""
+    """The results of all loads, with a description of the run."""
 
     began: str
     command: str
     machine: MachineInfo
     product: str
     profiler: str
-    """Empty if there was none."""
+    """The name of the profiler, or empty if none was used."""
     loads: list[Loaded] = []

@@ -1,1 +1,1 @@
-"""Measures the CPU time that calls cost a program, beside redis-py."""
+"""Measures the CPU time that calls cost a client program, compared with redis-py."""

@@ -36,14 +36,14 @@ RATIOS: Final = (
     ("async with lock", "acquire and release"),
     ("blocking with lock", "blocking put"),
 )
-"""Each call, and the one that it is compared with."""
+"""Pairs of a call and the baseline call that it is compared with."""
 IDLE_GROUPS: Final = 16
 IDLE_SECONDS: Final = 18.8
-"""Six renewals of the default session."""
+"""How long idle clients are measured: six renewals of a session with the default timeout."""
 
 
 def cost_of(call: Callable[[], object], calls: int) -> float:
-    """The CPU seconds of one call. The first call, which may connect, does not count."""
+    """Returns the mean CPU seconds of a call. The first call, which may connect, does not count."""
     call()
     began = time.process_time()
     for _ in range(calls):
@@ -52,7 +52,7 @@ def cost_of(call: Callable[[], object], calls: int) -> float:
 
 
 async def async_cost_of(call: Callable[[], Awaitable[object]], calls: int) -> float:
-    """The same for an async call."""
+    """Returns the mean CPU seconds of an async call. The first call, which may connect, does not count."""
     await call()
     began = time.process_time()
     for _ in range(calls):
@@ -61,7 +61,7 @@ async def async_cost_of(call: Callable[[], Awaitable[object]], calls: int) -> fl
 
 
 def blocking_costs(url: str, calls: int) -> dict[str, float]:
-    """One round of the blocking client."""
+    """Measures one round with the blocking client. Returns the CPU seconds of each kind of call."""
     with connect_blocking(url) as client:
         entries, lock = client.map("entries"), client.lock("lock")
 
@@ -77,7 +77,7 @@ def blocking_costs(url: str, calls: int) -> dict[str, float]:
 
 
 async def async_costs(url: str, calls: int) -> dict[str, float]:
-    """One round of the async client."""
+    """Measures one round with the async client. Returns the CPU seconds of each kind of call."""
     async with connect(url) as client:
         entries, lock = client.map("entries"), client.lock("lock")
 
@@ -97,17 +97,19 @@ async def async_costs(url: str, calls: int) -> dict[str, float]:
 
 
 def redis_cost(url: str, calls: int) -> float:
-    """One round of redis-py."""
+    """Measures one round with redis-py. Returns the CPU seconds of a ``get``."""
     with import_module("redis").from_url(url) as client:
         client.set("key", 1)
         return cost_of(lambda: client.get("key"), calls)
 
 
 async def idle_cost(url: str, number: int) -> float:
-    """The CPU seconds a second of each of ``number`` clients in this process."""
+    """Opens ``number`` idle clients in this process, and returns the CPU seconds that each uses per
+    second."""
     async with connected(url, number) as clients:
         names = await name_in_each_group(clients[0], "")
-        for client in clients:  # Entries of the session keep its leases.
+        # An entry bound to the session makes the client keep renewing its lease in that group.
+        for client in clients:
             for name in names:
                 await client.map(name, pinned=True).put(client.session.id, 0, session=True)
         await trio.sleep(IDLE_SECONDS / 3)
@@ -117,7 +119,8 @@ async def idle_cost(url: str, number: int) -> float:
 
 
 def table(rounds: Sequence[Mapping[str, float]]) -> str:
-    """The medians. Ratios are taken within each round, since a host's speed drifts."""
+    """Formats the median costs as a table. Ratios are computed within each round, since a host's speed
+    drifts."""
     lines = [f"{'call':<20}{'µs':>6}  {'beside':<20}{'µs':>6}{'ratio':>7}"]
     for call, other in RATIOS:
         if other in rounds[0]:

@@ -32,7 +32,7 @@ CLIENTS_EACH: Final = 1000
 
 
 class Checked(msgspec.Struct, frozen=True):
-    """The result of one check."""
+    """The result of having every client check its lock once."""
 
     seconds: list[float]
     """How long each client waited for its answer."""
@@ -43,12 +43,13 @@ class Checked(msgspec.Struct, frozen=True):
 
 
 def print_checked(checked: Checked) -> None:
-    """Answers the load, in a process of holders."""
+    """Prints the result of a check. A holder process calls this to answer the load generator."""
     show(msgspec.json.encode(checked).decode())
 
 
 def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
-    """Runs the command line of such a process. ``hold`` takes the values of its three options."""
+    """Runs the command line of a holder process. Calls ``hold`` with the values of ``--target``,
+    ``--clients`` and ``--holders``."""
     parser = argparse.ArgumentParser(prog=f"python -m {module}", description="Hold a lock in each client.")
     parser.add_argument("--target", required=True, help="URL of the cluster")
     parser.add_argument("--clients", required=True, type=int)
@@ -58,7 +59,8 @@ def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
     try:
         hold(given.target, given.clients, given.holders)
     except Exception as error:
-        # The load reports only the last line, which in the traceback of a group says nothing.
+        # The load generator reports only the last line. An exception group's traceback ends with a separator,
+        # so print the cause after it.
         traceback.print_exception(error)
         cause = first_cause(error)
         where = traceback.extract_tb(cause.__traceback__)[-1]
@@ -69,12 +71,12 @@ class Holders:
     """The processes of all holders."""
 
     def __init__(self, processes: Sequence[tuple[trio.Process, Path]]) -> None:
-        """``processes``: each with the file that has its standard error."""
+        """``processes``: pairs of a process and the file that holds its standard error."""
         self._processes: Final = processes
 
     async def check(self) -> Checked:
-        """Waits until every client has acquired its lock, and has then been answered about it. Raises
-        LoadFailed, in a group, if a process has exited."""
+        """Waits until every client has acquired its lock and has then checked it. Raises LoadFailed, in an
+        exception group, if a process has exited."""
         found: list[Checked] = []
 
         async def ask(process: trio.Process, errors: Path) -> None:
@@ -111,8 +113,8 @@ async def _answer(process: trio.Process) -> bytes | None:
 async def started(
     program: Sequence[str], target: str, clients: int, clients_each: int = CLIENTS_EACH, prefix: str = ""
 ) -> AsyncIterator[Holders]:
-    """Runs processes of ``program`` with ``clients`` holders in all, for a block. Then it kills them, so
-    their locks expire with their sessions. Raises OSError."""
+    """Runs processes of ``program``, with ``clients`` holders in total, for the duration of a ``with`` block.
+    Then it kills them, so their locks expire with their sessions. Raises OSError."""
     async with AsyncExitStack() as stack:
         directory, processes = stack.enter_context(a_directory()), []
         for first in range(0, clients, clients_each):

@@ -32,8 +32,8 @@ _READ_EVERYWHERE: Final = ("read", "read-sequential")
 async def connected(
     url: str, number: int, session_timeout: float = 10.0, preparation: Preparation | None = None
 ) -> AsyncIterator[list[Client]]:
-    """Opens ``number`` clients one after the other for a block, and closes them concurrently. Raises
-    LoadFailed if the process may not open so many connections."""
+    """Connects ``number`` clients one after the other, yields them, and then closes them concurrently. Raises
+    LoadFailed if the process may not open that many connections."""
     allow_clients(number, len(parse_url(url).addresses))
     is_over, answered = anyio.Event(), (preparation or Preparation()).answered
 
@@ -59,8 +59,8 @@ async def register(
     preparation: Preparation,
 ) -> None:
     """Makes the first calls of each client, which cost more than later ones: a client connects to a node at
-    its first call there, and registers with a group at its first write. Caller ``n`` uses client ``n`` modulo
-    their number."""
+    its first call there, and registers with a group at its first write. Caller ``n`` uses client ``n %
+    len(clients)``."""
     with preparation.answered():
         names = await name_in_each_group(clients[0], prefix)
     turns = anyio.Semaphore(AT_ONCE)

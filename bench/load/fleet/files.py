@@ -16,16 +16,16 @@ _SERVER_FILES: Final = 1024
 
 
 def allow_clients(count: int, connections: int = 3) -> None:
-    """Lets this process open ``connections`` for each of ``count`` clients. Raises LoadFailed if it may
-    not."""
+    """Increases this process's open-file limit to allow ``connections`` for each of ``count`` clients. Raises
+    LoadFailed if that is not permitted."""
     allow_files(count * connections + _OTHER_FILES)
 
 
 def check_servers(pids: Iterable[int], clients: int, flag: str = "--clients") -> None:
-    """Raises LoadFailed if a server may not accept a connection of each client. The clients that it refuses
-    would wait forever."""
-    # All clients have one address, to which a node of Quorate gives nine tenths of its connections. A node
-    # with a low limit keeps three quarters of it for itself.
+    """Raises LoadFailed if a server's open-file limit is too low for one connection from each client. The
+    clients that it refuses would wait forever."""
+    # All clients share one IP address, and a Quorate node allows one address 90% of its connections. A node
+    # with a low open-file limit reserves three quarters of that limit for its own files.
     connections = clients + clients // 9 + 1
     needed = min(connections + _SERVER_FILES, 4 * connections)
     for pid in pids:

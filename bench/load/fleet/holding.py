@@ -6,10 +6,10 @@ Besides the usual results, it reports:
 - ``per_client_bytes``: the growth of their resident memory since before the first client, for each client
 - ``served_s``: the time from the exit of a node until every client has read its lock linearizably
 - ``serving_s``: the time from the start of the new process until it serves, to within 0.2 s
-- ``locks_lost``: by the client's or the cluster's account, once sessions have had time to expire. A lost lock
-  does not change the exit code
+- ``locks_lost``: the locks that the client or the cluster considers lost, once sessions have had time to
+  expire. A lost lock does not change the exit code
 
-Of several restarts, the longest times count.
+If there are several restarts, the longest times are reported.
 """
 
 from __future__ import annotations
@@ -37,20 +37,21 @@ from quorate.bench.load.runs.workloads import WORKLOADS
 EXPIRY_SECONDS: Final = SESSION_SECONDS + 2.0
 """After this time, a session that is no longer renewed has lost its lock."""
 CHECK_SECONDS: Final = 60.0
-"""For all clients to be answered, besides ``CLIENT_SECONDS`` for each."""
+"""The base timeout for all clients to check their locks. ``CLIENT_SECONDS`` is added for each client."""
 EXIT_SECONDS: Final = 60.0
-"""For a server to exit after a signal."""
+"""How long a server may take to exit after a signal."""
 _LOOK_SECONDS: Final = 0.005
 _POLL_SECONDS: Final = 0.2
-"""Between two searches for a new server. More of them would take CPU time from the clients that reconnect."""
+"""The interval between searches for a restarted server. Polling more often would take CPU time from the
+clients that reconnect."""
 
 
 async def measure(
     system: System, arguments: LoaderArguments, begun: Callable[[], None], ended: Callable[[], None]
 ) -> Load:
-    """Runs a workload of lock holders. An operation is a second for which one idle client held its lock.
-    Latencies are those of the checks after a server exited, or in ``hold`` of the last check. Raises
-    LoadFailed or OSError, perhaps in a group."""
+    """Runs a workload of lock holders. Each second for which one idle client held its lock counts as one
+    operation. Latencies are those of the checks after a server exited, or in ``hold`` of the last check.
+    Raises LoadFailed or OSError, possibly in an exception group."""
     shape, pids = arguments.shape, arguments.pids
     ends_servers = WORKLOADS[shape.workload].ends_servers
     if (pids or ends_servers) and len(pids) != len(system.addresses):
@@ -89,7 +90,7 @@ def _cpu_seconds(pids: Sequence[int]) -> float:
 
 
 class Fleet:
-    """The holders and their servers."""
+    """The lock-holding clients and their servers."""
 
     def __init__(self, system: System, holders: Holders, pids: Sequence[int], clients: int) -> None:
         self._system: Final = system
@@ -97,7 +98,7 @@ class Fleet:
         self._pids: Final = pids
         self._check_seconds: Final = CHECK_SECONDS + CLIENT_SECONDS * clients
         self.errors = 0
-        """Calls of checks that failed and were repeated."""
+        """The number of calls that failed during lock checks and were retried."""
         self.waits: Final[list[float]] = []
         """How long each client waited for an answer after each exit of a server."""
         self.served_s = 0.0
@@ -106,7 +107,7 @@ class Fleet:
         """The longest time from the start of a new process until it served."""
 
     async def check(self) -> Checked:
-        """Has every client check its lock. Raises LoadFailed, perhaps in a group."""
+        """Has every client check its lock. Raises LoadFailed, possibly in an exception group."""
         with trio.move_on_after(self._check_seconds):
             found = await self._holders.check()
             self.errors += found.errors
@@ -114,8 +115,8 @@ class Fleet:
         raise LoadFailed(f"not all clients were answered within {self._check_seconds:.0f} s")
 
     async def disturb(self, *, kills: bool) -> None:
-        """Kills the leading server, or else stops each server in turn. The harness restarts them. Raises
-        LoadFailed, perhaps in a group."""
+        """Kills the leader if ``kills`` is set, and otherwise stops each server in turn. The harness restarts
+        them. Raises LoadFailed, possibly in an exception group."""
         if kills:
             await self._replace(await self._system.leader(), signal.SIGKILL)
         else:
@@ -123,7 +124,8 @@ class Fleet:
                 await self._replace(server, signal.SIGTERM)
 
     async def _replace(self, server: int, number: signal.Signals) -> None:
-        """Ends a server. Waits until all clients have been answered, and its successor serves."""
+        """Ends a server with a signal. Waits until all clients have checked their locks, and the restarted
+        server is serving."""
         pid, serves = self._pids[server], partial(self._system.serves, self._system.addresses[server])
         command = command_line(pid)
         os.kill(pid, number)

@@ -1,4 +1,5 @@
-"""The systems with lock holders: the program that runs the holders, and questions to the servers."""
+"""The systems that the lock-holder loads support: how to run each one's holders, and how to query its
+servers."""
 
 from __future__ import annotations
 
@@ -24,16 +25,16 @@ from quorate.router.client.client import connect
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """A running cluster."""
+    """A running cluster, as the lock-holder loads need to see it."""
 
     program: Sequence[str]
-    """Starts a process of holders."""
+    """The command line that starts a process of lock holders."""
     addresses: Sequence[str]
-    """Of the servers, in the order of their processes."""
+    """The servers' addresses, in the same order as their process ids."""
     leader: Callable[[], Awaitable[int]]
     """Finds the index of the server that leads the most locks. Raises LoadFailed."""
     serves: Callable[[str], Awaitable[bool]]
-    """Whether the server at an address serves."""
+    """Returns whether the server at an address is serving."""
     clients_each: int = CLIENTS_EACH
     """The most clients of one process."""
 
@@ -71,4 +72,4 @@ SYSTEMS: Final[dict[str, Callable[[str], System]]] = {
     "quorate-bare": partial(_quorate, bare_holders.MODULE, bare_holders.CLIENTS_EACH),
     "etcd": _etcd,
 }
-"""By name. Each takes the target of the load."""
+"""A factory for each system, by name. Each takes the load's ``--target``."""

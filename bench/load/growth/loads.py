@@ -1,4 +1,4 @@
-"""Loads over time, loads below the peak, and no load at all."""
+"""The growth sections that measure a load over time, loads below the peak rate, and idle nodes."""
 
 from __future__ import annotations
 
@@ -29,14 +29,15 @@ PEAK_CALLERS: Final = 256
 CALLERS: Final = 64
 SAY_SECONDS: Final = 10.0
 SETTLE_SECONDS: Final = 10.0
-"""For a new cluster to become idle."""
+"""How long to wait for a new cluster to become idle."""
 
 
 # --- Below the peak -----------------------------------------------------------------------------------
 
 
 def measure_rates(options: Options) -> Iterator[AtRate]:
-    """The peak, and then parts of it at a rate, on one cluster. Raises what a load raises."""
+    """Measures the peak throughput, and then fixed rates at given percentages of it, on one cluster. Errors
+    of the loads propagate."""
     shape = options.writes(PEAK_CALLERS)
     with options.cluster() as cluster:
         say(f"load: the peak, {PEAK_CALLERS} callers for {options.seconds:g} s")
@@ -62,7 +63,8 @@ def _measure(options: Options, cluster: Nodes, shape: Shape) -> Measurement:
 
 
 def measure_idle(options: Options) -> Iterator[Idle]:
-    """Idle nodes of new clusters, and the restart of one, with each number of groups. Raises RuntimeError."""
+    """For each number of groups, starts a cluster, and measures its idle nodes and the restart of one node.
+    Raises RuntimeError."""
     for groups in options.idle_groups:
         say(f"idle: {options.nodes} nodes with {groups} groups for {options.idle_seconds:g} s")
         starting = time.monotonic()
@@ -97,7 +99,7 @@ class Windows:
         self.took: Final = [array("d") for _ in range(seconds)]
 
     def begin(self) -> None:
-        """The first second begins."""
+        """Marks the start of the first one-second window."""
         self._began = time.perf_counter()
 
     def timed(self, call: Operation) -> Operation:
@@ -115,7 +117,8 @@ class Windows:
 
 
 def measure_compaction(options: Options) -> Iterator[Compactions]:
-    """A load, with the compactions that ran in each second. Raises SectionFailed."""
+    """Runs a write load, and records for each second its latency and the compactions that ran. Raises
+    SectionFailed."""
     seconds = max(round(options.compaction_seconds), 1)
     shape = options.writes(CALLERS, keys=options.compaction_keys)
     say(f"compaction: {CALLERS} callers write for {seconds} s, {shape.keys:,} keys")
@@ -144,7 +147,7 @@ def measure_compaction(options: Options) -> Iterator[Compactions]:
 
 def _second(took: array[float], at: int, began: float, found: Sequence[Sequence[Job]]) -> Second:
     def running(kind: str) -> int:
-        """Nodes on which a job of this kind ran."""
+        """Counts the nodes on which a job of this kind ran during this second."""
         return sum(
             any(job.kind == kind and clipped(job, began + at, began + at + 1) for job in one) for one in found
         )
@@ -156,7 +159,7 @@ def _second(took: array[float], at: int, began: float, found: Sequence[Sequence[
 
 
 async def _load(url: str, shape: Shape, windows: Windows) -> float:
-    """Makes the load. Returns when it began."""
+    """Runs the load, and returns the ``time.time`` at which its measurement began."""
 
     async def report() -> None:
         while True:

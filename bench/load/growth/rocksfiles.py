@@ -12,18 +12,19 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 LOOK_SECONDS: Final = 0.02
-"""A write-ahead log exists for longer than this after its last byte, until its rows are flushed."""
+"""How often file sizes are polled. After its last write, a write-ahead log exists for longer than this, until
+its rows are flushed, so its final size is always seen."""
 _EVENT: Final = re.compile(r"EVENT_LOG_v1 (\{.*\})")
 KINDS: Final = ("flush", "compaction")
 
 
 def databases(directory: Path) -> list[Path]:
-    """The databases of nodes that have their data in a directory."""
+    """Returns the RocksDB directories of the nodes whose data is under ``directory``."""
     return sorted(directory.glob("*/rocks"))
 
 
 class WalGrowth:
-    """Follows the size of write-ahead logs in a thread."""
+    """Tracks the size of write-ahead logs from a background thread."""
 
     def __init__(self, databases: Sequence[Path]) -> None:
         self._databases: Final = databases
@@ -44,7 +45,7 @@ class WalGrowth:
                 try:
                     self._sizes[file] = file.stat().st_size
                 except FileNotFoundError:
-                    continue  # Deleted since it was listed. Its last size counts.
+                    continue  # The file was deleted after it was listed. Its last known size counts.
 
     def stop(self) -> int:
         """Ends the thread. Returns by how many bytes all logs grew."""
@@ -65,8 +66,8 @@ class Job(NamedTuple):
 
 
 def jobs(database: Path, since: float) -> list[Job]:
-    """Jobs that ended after ``since``. The database must be closed, so that its log is complete. Raises
-    ValueError if the log does not reach back so far."""
+    """Returns the flushes and compactions that ended after ``since``. The database must be closed, so that
+    its log is complete. Raises ValueError if the log does not reach back that far."""
     files = sorted(database.glob("LOG.old.*"), key=lambda file: int(file.suffix[1:]))
     files.append(database / "LOG")
     if _began(files[0]) > since:
@@ -75,7 +76,7 @@ def jobs(database: Path, since: float) -> list[Job]:
 
 
 def _began(file: Path) -> float:
-    """The time of the first line. Raises ValueError."""
+    """Returns the timestamp of a log file's first line. Raises ValueError."""
     with file.open(errors="replace") as lines:
         return datetime.strptime(lines.readline().partition(" ")[0], "%Y/%m/%d-%H:%M:%S.%f").timestamp()
 
@@ -97,7 +98,7 @@ def _jobs(events: Iterable[Mapping[str, Any]]) -> list[Job]:
 
 
 def _events(files: Iterable[Path]) -> Iterator[Mapping[str, Any]]:
-    """The events in a database's own log."""
+    """Yields the JSON events in RocksDB's ``LOG`` files."""
     for file in files:
         for line in file.read_text(errors="replace").splitlines():
             if event := _EVENT.search(line):
@@ -105,6 +106,7 @@ def _events(files: Iterable[Path]) -> Iterator[Mapping[str, Any]]:
 
 
 def clipped(job: Job, began: float, ended: float) -> tuple[float, float] | None:
-    """The part of a job between two times, in seconds after the first."""
+    """Returns the part of a job's duration that falls between ``began`` and ``ended``, as start and end in
+    seconds after ``began``. Returns None if they do not overlap."""
     low, high = max(job.began, began), min(job.ended, ended)
     return (low - began, high - began) if low < high else None

@@ -1,7 +1,7 @@
-"""Ten times as much of everything as usual, on three nodes with less memory than their state takes.
+"""Measures a data set ten times the usual size, on three nodes whose memory is smaller than their state.
 
-One node is away while the others are filled, so that it receives everything by snapshots. A few callers write
-to a small map meanwhile.
+One node is stopped while the others are filled, so that it receives everything by snapshots. A few callers
+write to a small map meanwhile.
 """
 
 from __future__ import annotations
@@ -27,26 +27,26 @@ from quorate.router.client.client import Client, connect
 
 T = TypeVar("T")
 ENTRIES: Final = 10_000_000
-"""At scale 1, as the next two."""
+"""The number of map entries at scale 1. ``ELEMENTS`` and ``PRIMITIVES`` are also for scale 1."""
 ELEMENTS: Final = 1_000_000
 PRIMITIVES: Final = 10_000
 VALUE_BYTES: Final = 100
 MAPS: Final = ("words", "more")
-"""Each has half of the entries."""
+"""The names of two maps, which each hold half of the entries."""
 DISK_BYTES: Final = 1000
-"""For each entry, on three nodes, before a compaction removes anything."""
+"""The disk space that one entry needs on three nodes together, before a compaction removes anything."""
 CREATORS: Final = 64
 EXTENDED: Final = 10_000
 """Elements that one call appends."""
 QUIET_SECONDS: Final = 3.0
 
 _Result = tuple[str, str, float]
-"""Name, unit and value."""
+"""One measurement: its name, unit and value."""
 
 
 def measure(options: Options) -> Iterator[Sized]:
-    """Measures each scale on new nodes. Yields each result at once, so that an interrupted run keeps what
-    it has. Raises SectionFailed or RuntimeError."""
+    """Measures each scale on new nodes. Yields each result at once, so that an interrupted run keeps its
+    results so far. Raises SectionFailed or RuntimeError."""
     for scale in options.scales:
         for name, unit, value in _Sizing(options, scale).run():
             say(f"size: {scale:g}: {name}: {value:,.4g} {unit}")
@@ -54,7 +54,7 @@ def measure(options: Options) -> Iterator[Sized]:
 
 
 class _Sizing:
-    """One scale."""
+    """The measurement of one scale on a new cluster."""
 
     def __init__(self, options: Options, scale: float) -> None:
         self._options: Final = options
@@ -64,7 +64,7 @@ class _Sizing:
         self._deadline: Final = time.monotonic() + options.size_minutes * 60
 
     def run(self) -> Iterator[_Result]:
-        """All results, in order."""
+        """Runs all phases, and yields their results in order."""
         options = self._options
         memory = round(options.memory_mb * 1e6)
         with a_directory(options.data) as directory:
@@ -123,14 +123,14 @@ class _Sizing:
     def _timed(
         self, cluster: Nodes, work: Callable[[str], Awaitable[object]], names: tuple[str, ...] = NAMES
     ) -> float:
-        """The seconds that some work takes. Raises what :meth:`_run` raises."""
+        """Runs ``work`` through :meth:`_run`, and returns the seconds that it took."""
         began = time.monotonic()
         self._run(cluster, work, names)
         return time.monotonic() - began
 
     def _run(self, cluster: Nodes, work: Callable[[str], Awaitable[T]], names: tuple[str, ...]) -> T:
-        """Runs an async function on the URL of some nodes. Raises SectionFailed if the time is over, or
-        RuntimeError if a node ends by itself."""
+        """Calls ``work`` with the URL of the named nodes. Raises SectionFailed if the deadline passes, or
+        RuntimeError if a node exits unexpectedly."""
 
         async def limited() -> T:
             with trio.move_on_after(self._deadline - time.monotonic()):
@@ -165,8 +165,8 @@ class _Sizing:
                 raise SectionFailed("the list has a wrong element in its middle")
 
     async def _settle(self, url: str) -> None:
-        """Waits until the groups log nothing more: rows are removed by log entries after the call has
-        returned."""
+        """Waits until the groups stop applying entries. After a clear or delete call has returned, further
+        log entries remove the rows."""
         before = -1
         async with connect(url) as client:
             while before != (now := sum(one["applied"] for one in (await client.status())["groups"])):
@@ -197,7 +197,7 @@ async def _create(client: Client, numbers: Iterator[int]) -> None:
 
 
 async def _make(client: Client, name: str, number: int) -> None:
-    """Creates a primitive with its first write."""
+    """Creates a primitive by writing to it. ``number`` selects its type."""
     makes: tuple[Callable[[], Awaitable[object]], ...] = (
         client.counter(name).increment,
         lambda: client.map(name).put("key", number),

@@ -22,13 +22,13 @@ from quorate.router.client.client import connect
 
 NODE: Final = "n1"
 WRITERS: Final = 8
-"""Calls of ``put_many`` under way."""
+"""The number of concurrent ``put_many`` calls."""
 BATCH_BYTES: Final = 2 << 20
 BATCH_ENTRIES: Final = 2000
 READS: Final = 2000
 READERS: Final = 16
 NEEDED: Final = 3.0
-"""Disk space that may be needed for a while, in multiples of the values."""
+"""The peak disk space that may be needed, as a multiple of the total size of the values."""
 SAY_SECONDS: Final = 5.0
 
 
@@ -111,7 +111,8 @@ async def read_samples(url: str, entries: int, name: str = "words") -> None:
 
 
 def size_mb(path: Path) -> float:
-    """The size of all files in a directory, while a database may replace some."""
+    """Returns the total size of the files in a directory, in MB. Tolerates files that a running database
+    deletes meanwhile."""
     total = 0
     for one in path.rglob("*"):
         try:

@@ -1,4 +1,4 @@
-"""Bytes for each write, and bytes that a node receives to catch up after an absence."""
+"""Measures the bytes written to disk for each put, and the bytes that a stopped node receives to catch up."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ CATCH_UP_SECONDS: Final = 300.0
 
 
 class _Bytes:
-    """Counts what a cluster writes during a load; see :class:`quorate.bench.load.runs.runner.Observer`."""
+    """Counts the bytes that a cluster writes during a load; see
+    :class:`quorate.bench.load.runs.runner.Observer`."""
 
     def __init__(self, cluster: Nodes) -> None:
         self._cluster: Final = cluster
@@ -34,13 +35,13 @@ class _Bytes:
         self.kernel_bytes: int | None = None
 
     def begin(self, loader: int) -> None:
-        """Counts from here on."""
+        """Starts counting, and discards any earlier counts."""
         self.close()
         self._wal, self._meter = WalGrowth(databases(self._cluster.data)), Meter(self._cluster.pids)
         self.began = time.time()
 
     def end(self) -> None:
-        """Counts until here. Raises ServerEnded."""
+        """Stops counting, and stores the results. Raises ServerEnded."""
         self.close()
         cost = self._meter.read(self._cluster.pids)
         if cost is None:
@@ -48,14 +49,14 @@ class _Bytes:
         self.ended, self.kernel_bytes = time.time(), cost.written_bytes
 
     def close(self) -> None:
-        """Ends the thread that follows the logs."""
+        """Stops the thread that tracks the write-ahead logs, and stores how much they grew."""
         if self._wal is not None:
             self.wal_bytes = self._wal.stop()
             self._wal = None
 
 
 def measure(options: Options) -> Iterator[Written]:
-    """Measures each size of values on a new cluster. Raises what a load raises."""
+    """Measures each value size on a new cluster. Errors of the loads propagate."""
     for value_bytes in options.values:
         say(f"bytes: {CALLERS} callers put values of {value_bytes:,} bytes for {options.seconds:g} s")
         shape = options.writes(CALLERS, value_bytes=value_bytes)

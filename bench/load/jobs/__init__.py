@@ -1,1 +1,2 @@
-"""Measures the longest round of each background job, with the largest values."""
+"""Measures how long each background job can block one round of a node's main loop, with the largest
+values."""

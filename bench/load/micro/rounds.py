@@ -1,6 +1,6 @@
 """Rounds of a leading node and of a follower, as steps to measure.
 
-ThreeNodes engines on simulated disks serve a client that writes to every group with each frame. The input of
+Three engines on simulated disks serve a client that writes to every group with each frame. The input of
 one of them is recorded, and replayed on a new engine with a real store that is not synced. So only the rounds
 of that node are measured.
 """
@@ -39,10 +39,10 @@ FOUNDING: Final = InitialCluster(
 )
 TURN_MS: Final = 3
 TURNS_MAX: Final = 5_000
-"""After so many turns the preparation has failed."""
+"""The preparation fails if it waits for more than this many turns."""
 
 Call = tuple[str, tuple[Any, ...]]
-"""A method of the engine, and its arguments."""
+"""The name of an engine method, and its arguments."""
 
 
 class Heard(NamedTuple):
@@ -53,19 +53,20 @@ class Heard(NamedTuple):
 
 
 class ManualClock:
-    """A clock that the test sets."""
+    """A clock that advances only when ``now_ms`` is set."""
 
     def __init__(self) -> None:
         self.now_ms = 0
 
     def monotonic_ms(self) -> int:
-        """The time."""
+        """Returns the manually set time, in milliseconds."""
         return self.now_ms
 
     unix_ms = monotonic_ms
 
     def monotonic_us(self) -> int:
-        """The time in microseconds. It costs what a real clock does."""
+        """Returns the time in microseconds. Also reads the system clock, so that a call costs as much as with
+        a real clock."""
         SYSTEM_CLOCK.monotonic_us()
         return self.now_ms * 1000
 
@@ -89,7 +90,8 @@ def _boot(node: NodeId) -> bytes:
 
 
 class Node:
-    """One of the three nodes, with the recorded input of all its rounds. ``sent`` receives its effects."""
+    """One of the three nodes, with the recorded input of all its rounds. The callback ``sent`` receives the
+    effects of each round."""
 
     def __init__(self, node: NodeId, clock: ManualClock, sent: Callable[[NodeId, Effects], None]) -> None:
         self.id: Final = node
@@ -101,7 +103,7 @@ class Node:
         self.engine: Final = _engine(node, SimStore(self._disk), clock)
 
     def put(self, method: str, *arguments: Any) -> None:
-        """Adds a call for the next round."""
+        """Queues a call of an engine method for the next round."""
         self.waiting.append((method, arguments))
 
     def round(self) -> None:
@@ -160,8 +162,8 @@ class ThreeNodes:
         self._leader.put("client_frame", 1, FrameKind.OPS, encode_requests(requests)[HEADER_BYTES:])
 
     def turn(self) -> None:
-        """Runs a round of the leading node, and then of each other node with the leader's messages, and
-        again after its sync. The leader receives their messages in the next turn."""
+        """Runs one round of the leader. Each follower then runs a round with the leader's messages, and
+        another after its sync. The leader receives their replies in the next turn."""
         self._clock.now_ms += TURN_MS
         for node in self.nodes.values():
             node.round()
@@ -189,7 +191,8 @@ class Replay:
         self._clock: Final = ManualClock()
         self._place: Final = tempfile.TemporaryDirectory(prefix="quorate-micro-")
         self._directory: Final = StoreDirectory.open(Path(self._place.name) / "data", f"n{node}")
-        # The reclaimer goes by the clock, so its instructions would differ from run to run.
+        # The reclaimer is off because it depends on real time, so its instruction count would vary between
+        # runs.
         self._store: Final = RocksStore.open(self._directory, StoreSettings(reclaims=False))
         self._engine: Final = _engine(node, self._store, self._clock)
 
@@ -216,7 +219,8 @@ class Replay:
 
 
 def _rounds(node: NodeId, size: int) -> Callable[[int], Sample]:
-    """Rounds in which each group gets an entry of ``size`` commands. One entry counts as one command."""
+    """Returns a function that prepares a replay of a node's rounds, in each of which every group gets one
+    entry of ``size`` commands. The sample counts each entry as one command."""
 
     def prepare(count: int) -> Sample:
         three = ThreeNodes()
@@ -249,4 +253,4 @@ ROUNDS: Final[Mapping[str, Callable[[int], Sample]]] = {
     for size in (1, 4)
     for who, node in (("leader", NODES[0]), ("follower", NODES[1]))
 }
-"""Functions that prepare a step for a number of entries."""
+"""The round benchmarks by name. Each function prepares a sample with a given number of entries."""

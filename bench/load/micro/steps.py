@@ -1,4 +1,4 @@
-"""Steps to measure, with the same objects as nodes and clients use."""
+"""The steps that the micro-benchmark measures. They use the same objects as real nodes and clients."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ SLOT: Final = SlotId(7)
 SESSION_ID: Final = bytes(range(16))
 KEYS: Final = 1000
 IN_FLIGHT: Final = 16
-"""Commands of a session under way: its acknowledgements are so many commands late."""
+"""How many commands a session has in flight: its acknowledgements lag by this many commands."""
 FLUSH_EVERY: Final = 400
 VALUE: Final = b"x" * 128
 ADDRESS: Final = "127.0.0.1:1"
@@ -109,7 +109,7 @@ class MemoryRows:
             yield key, self.rows[key]
 
     def write(self, batch: RocksBatch, skip: int) -> None:
-        """Applies a batch. ``skip``: bytes to leave out at the beginning of its keys."""
+        """Applies a batch, after stripping the first ``skip`` bytes from each key."""
         for _, start, given in batch.rows:
             rows = given if isinstance(given, Mapping) else {b"": given}
             for key, value in rows.items():
@@ -121,10 +121,11 @@ class MemoryRows:
 
 
 class Session:
-    """A client's session with a map in a slot, which makes records of commands."""
+    """Builds the command records of one client session, which has opened a map in one slot."""
 
     def __init__(self, ask: Callable[[bytes], bytes], slot: SlotId = SLOT, salt: bytes = b"") -> None:
-        """``ask`` returns the answer to a record. ``salt``: the cluster's."""
+        """``ask`` submits a record and returns its answer. ``salt`` is the cluster's salt for hashing names
+        to slots."""
         self._ask: Final = ask
         self._slot: Final = slot
         self._salt: Final = salt
@@ -167,7 +168,7 @@ class Session:
         )
 
     def puts(self, count: int) -> list[bytes]:
-        """Puts to a thousand keys."""
+        """Returns ``count`` put records that cycle through a thousand keys."""
         value = encode_value(VALUE)
         return [
             self._record(Map.TYPE, self.map, Op.PUT, [encode_key(f"key{n % KEYS:06}")], value)
@@ -175,7 +176,8 @@ class Session:
         ]
 
     def batches(self, count: int, size: int) -> list[bytes]:
-        """The same puts in batches of ``size``."""
+        """Returns ``count`` puts that cycle through a thousand keys, as batch records of ``size`` puts
+        each."""
         value = encode_value(VALUE)
         records: list[bytes] = []
         for at in range(0, count, size):
@@ -204,7 +206,7 @@ class Session:
         return records
 
     def gets(self, count: int) -> list[bytes]:
-        """Linearizable reads of the keys that :meth:`puts` writes."""
+        """Returns ``count`` records of linearizable reads of the keys that :meth:`puts` writes."""
         return [
             encode_query(
                 Query(
@@ -224,18 +226,19 @@ class Session:
         ]
 
     def increments(self, count: int) -> list[bytes]:
-        """Increments of a counter."""
+        """Creates a counter, and returns ``count`` records that increment it."""
         primitive = self._open(Counter.TYPE)
         return [self._record(Counter.TYPE, primitive, counter_machine.Op.ADD, [1], b"") for _ in range(count)]
 
     def queued(self, count: int) -> list[bytes]:
-        """Offers to a queue and polls in turn."""
+        """Creates a queue, and returns records that alternately offer to it and poll it."""
         primitive, value = self._open(Queue.TYPE), encode_value(VALUE)
         turns = ((QueueOp.OFFER, value), (QueueOp.POLL, b"")) * (count // 2)
         return [self._record(Queue.TYPE, primitive, op, [], body) for op, body in turns]
 
     def locked(self, count: int) -> list[bytes]:
-        """Acquires and releases of a lock in turn. They must be the next commands that the group applies."""
+        """Creates a lock, and returns records that alternately acquire and release it. They predict the
+        fencing tokens, so they must be the next commands that the group applies."""
         primitive = self._open(Lock.TYPE)
         records: list[bytes] = []
         for token in range(self.revision + 1, self.revision + count, 2):
@@ -266,7 +269,7 @@ class Group:
 
 
 def _nothing() -> None:
-    """Most samples have nothing to close."""
+    """The default ``close`` of a sample, for samples that need no cleanup."""
 
 
 class Sample(NamedTuple):
@@ -336,7 +339,8 @@ def _applied(size: int, *, decoded: bool) -> Callable[[int], Sample]:
 
 
 def _applied_batches(size: int) -> Callable[[int], Sample]:
-    """Applies batches of puts, each in its own entry."""
+    """Returns a function that prepares the step of applying batches of ``size`` puts, each in its own
+    entry."""
 
     def prepare(count: int) -> Sample:
         group = Group()
@@ -354,7 +358,8 @@ def _applied_batches(size: int) -> Callable[[int], Sample]:
 
 
 def _replayed(records: Callable[[Session, int], list[bytes]]) -> Callable[[int], Sample]:
-    """Applies commands to another type of primitive."""
+    """Returns a function that prepares the step of applying the commands that ``records`` builds, such as
+    those of a counter, a queue or a lock."""
 
     def prepare(count: int) -> Sample:
         group = Group()
@@ -426,7 +431,7 @@ class FakeNode:
         return True
 
     def watch(self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]) -> bool:
-        """Says that the client must receive in a task."""
+        """Returns False: this link has no callback mode, so the client must receive in a task."""
         return False
 
     def _answer(self, kind: int, payload: bytes) -> bytes:
@@ -473,7 +478,7 @@ class FakeNode:
         await trio.sleep_forever()
 
     async def drained(self) -> None:
-        """Everything has been sent."""
+        """Returns at once, because this link never has unsent data."""
         await trio.lowlevel.checkpoint()
 
     def finish(self) -> None:
@@ -484,7 +489,8 @@ class FakeNode:
 
 
 def _called(callers: int, *, reads: bool = False) -> Callable[[int], Sample]:
-    """Puts or gets of a client with so many callers, answered by :class:`FakeNode`."""
+    """Returns a function that prepares the step in which ``callers`` tasks of one client put or get, answered
+    by :class:`FakeNode`."""
 
     async def dial(address: str) -> FakeNode:
         return FakeNode()
@@ -534,12 +540,14 @@ class SingleNode:
     unix_ms = monotonic_ms
 
     def monotonic_us(self) -> int:
-        """The same in microseconds. It costs what a real clock does."""
+        """The node's clock in microseconds. Also reads the system clock, so that a call costs as much as with
+        a real clock."""
         SYSTEM_CLOCK.monotonic_us()
         return self._now_ms * 1000
 
     def round(self, send: Callable[[Effects], object] = lambda effects: None) -> Effects:
-        """Runs one round. ``send`` receives the effects that leave before its end."""
+        """Runs one round, and returns its final effects. ``send`` receives the effects that are emitted
+        before the round ends."""
         effects = self.engine.round(partial(self._sync_before, send))
         self._sync(effects)
         return effects
@@ -578,7 +586,7 @@ class SingleNode:
 
 
 def _asked(node: SingleNode, records: Sequence[bytes], in_frame: int, count: int) -> Sample:
-    """Sends records to a node, ``in_frame`` at a time."""
+    """Returns a sample that sends ``records`` to a node, ``in_frame`` in each frame."""
     frames = [records[at : at + in_frame] for at in range(0, len(records), in_frame)]
 
     def run() -> None:
@@ -589,7 +597,8 @@ def _asked(node: SingleNode, records: Sequence[bytes], in_frame: int, count: int
 
 
 def _rounds(size: int, *, joined: bool = False) -> Callable[[int], Sample]:
-    """Rounds of a single node, with ``size`` commands in each frame. ``joined``: as one batch."""
+    """Returns a function that prepares rounds of a single node, with ``size`` puts in each frame. With
+    ``joined``, the puts of a frame form one batch."""
 
     def prepare(count: int) -> Sample:
         node = SingleNode()
@@ -601,7 +610,7 @@ def _rounds(size: int, *, joined: bool = False) -> Callable[[int], Sample]:
 
 
 def _reads(size: int) -> Callable[[int], Sample]:
-    """The same for reads."""
+    """Returns a function that prepares rounds of a single node, with ``size`` reads in each frame."""
 
     def prepare(count: int) -> Sample:
         node = SingleNode()
@@ -635,4 +644,4 @@ STEPS: Final[Mapping[str, Callable[[int], Sample]]] = {
     "call of a client, 256 callers": _called(256),
     "read of a client, 256 callers": _called(256, reads=True),
 }
-"""Functions that prepare a step for a number of commands."""
+"""The steps by name. Each function prepares a sample with a given number of commands."""

@@ -1,1 +1,1 @@
-"""The memory of a node whose clients use ever new names."""
+"""Measures the memory of a node whose clients keep using new primitive names."""

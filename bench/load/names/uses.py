@@ -1,4 +1,4 @@
-"""One typical use of a new name, for each type of primitive that needs no code of a user."""
+"""One typical use of a new name, for each type of primitive that needs no user-defined code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Quorate's nodes as etcd's clients see them, loaded by the same program as etcd."""
+"""Benchmarks Quorate's etcd API with the same load generator as etcd itself."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ class EtcdCluster(DevCluster):
 
     @property
     def target(self) -> str:
-        """The addresses for clients of etcd. First that of the node that leads the keys' group."""
+        """The addresses of the etcd API, separated by commas. The leader of the group with the keys comes
+        first."""
         leader = trio.run(_leader, super().target)
         return ",".join(sorted(self.etcd_addresses, key=lambda address: address != self._address_of(leader)))
 
@@ -47,7 +48,7 @@ async def _leader(url: str) -> str:
 
 
 class QuorateEtcd(QuorateSubject):
-    """A cluster of ``quorate dev --etcd`` under etcd's client in Go."""
+    """A cluster of ``quorate dev --etcd``, loaded through etcd's Go client."""
 
     def missing(self) -> str | None:
         """Why the load generator cannot run; None if it can."""

@@ -1,4 +1,4 @@
-"""Quorate's client for Go, and etcd's on etcd 3.6 to compare it with."""
+"""Benchmark subjects for Quorate's Go client, and for etcd's Go client on etcd 3.6 as a comparison."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _WORKLOADS: Final = frozenset({"write", "read", "lock", "lock-contended"})
 
 
 class QuorateGo(QuorateSubject):
-    """A cluster of ``quorate dev`` under the client for Go."""
+    """A cluster of ``quorate dev``, loaded through Quorate's Go client."""
 
     def missing(self) -> str | None:
         """Why the load generator cannot run; None if it can."""

@@ -23,7 +23,8 @@ from quorate.bench.load.runs.results import Load
 Call = Callable[[], object]
 """The call that one caller repeats on its thread."""
 THREAD_START_SECONDS: Final = 0.001
-"""At a rate, the first call is due this much later for each thread, whose start must not count as latency."""
+"""In a fixed-rate load, the first call is delayed by this much per thread, so that starting the threads does
+not count as latency."""
 
 
 def measure_threads(
@@ -81,8 +82,8 @@ def _repeat(call: Call, pace: Pace, seen: Seen, failures: Failures) -> None:
 
 
 def board_of(arguments: LoaderArguments) -> fanout.Board:
-    """A board for the watchers. Raises LoadFailed for several writers: the board knows a change
-    by its number alone."""
+    """Returns a board that records the changes that the watchers receive. Raises LoadFailed if there are
+    several writers, because the board identifies a change only by its sequence number."""
     if arguments.shape.callers != 1:
         raise LoadFailed("fanout takes one caller here")
     return fanout.Board(arguments.shape.watchers)
@@ -101,19 +102,21 @@ async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: O
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """A system's part of ``recovery``. Addresses are those of the target."""
+    """The system-specific functions of the ``recovery`` workload. Their addresses are those in
+    ``--target``."""
 
     put: Callable[[int], Awaitable[object]]
     """Writes the key with this number."""
     leads: Callable[[str], bool]
-    """Whether the server at an address leads. Raises OSError if none answers."""
+    """Returns whether the server at an address is the leader. Raises OSError if it does not answer."""
     serves: Callable[[str], bool]
-    """Whether the server at an address serves. Raises OSError if none answers."""
+    """Returns whether the server at an address is serving. Raises OSError if it does not answer."""
     failures: Failures
 
 
 async def measure_recovery(arguments: LoaderArguments, side: Side) -> Load:
-    """Kills the leader under one writer. Raises LoadFailed if it does not come back."""
+    """Kills the leader while one caller writes, and measures the recovery. Raises LoadFailed if the server
+    does not come back."""
     addresses, pids = arguments.target.split(","), arguments.pids
     if len(pids) != len(addresses):
         raise LoadFailed(f"recovery needs --pids, one for each of {len(addresses)} servers, not {len(pids)}")
@@ -135,7 +138,7 @@ async def find_leader(leads: Callable[[str], bool], addresses: Sequence[str]) ->
 
 
 def affirms(question: Callable[[str], bool], address: str) -> bool:
-    """The answer of the server at an address; False if it gives none."""
+    """Returns ``question(address)``, or False if the server at that address is unreachable."""
     try:
         return question(address)
     except OSError:

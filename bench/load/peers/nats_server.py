@@ -52,6 +52,7 @@ def _serves(port: int, nodes: int) -> bool:
 
 
 def nats_version() -> str:
-    """``nats-server 2.9.10``, or ``nats-server`` if it is not installed."""
+    """Returns the server's name and version, such as ``nats-server 2.9.10``, or just ``nats-server`` if it is
+    not installed."""
     found = re.search(r"v(\d\S*)", said([find_program("nats-server") or "nats-server", "--version"]))
     return f"nats-server {found[1]}" if found else "nats-server"

@@ -16,7 +16,7 @@ JARS: Final = Path(os.environ.get("ZOOKEEPER_JARS", "/usr/share/java"))
 """Where Debian puts ``zookeeper.jar``, which refers to the other jars that it needs."""
 CLASSPATH: Final = f"{JARS}/zookeeper.jar:{JARS}/slf4j-simple.jar"
 HEAP: Final = "-Xmx1000m"
-"""As in ZooKeeper's own scripts."""
+"""The Java heap limit, the same as in ZooKeeper's own scripts."""
 MAIN: Final = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 
 
@@ -86,19 +86,20 @@ def zookeeper_leads(address: str) -> bool:
 
 
 def _mode(address: str) -> str | None:
-    """``leader``, ``follower`` or ``standalone``; None if the server does not serve. Raises OSError."""
+    """Returns a server's mode: ``leader``, ``follower`` or ``standalone``, or None if it is not serving.
+    Raises OSError."""
     found = re.search(r"^Mode: (\w+)$", _say(address, "srvr"), re.MULTILINE)
     return found[1] if found else None
 
 
 def zookeeper_syncs(address: str) -> int:
-    """Syncs of a server's log since it started. Raises OSError."""
+    """Returns how often a server has synced its log since it started. Raises OSError."""
     found = re.search(r"^zk_cnt_fsynctime\s+(\d+)$", _say(address, "mntr"), re.MULTILINE)
     return int(found[1]) if found else 0
 
 
 def _say(address: str, word: str) -> str:
-    """The answer to a four-letter command. Raises OSError."""
+    """Sends one of ZooKeeper's four-letter commands, and returns the reply. Raises OSError."""
     host, _, port = address.rpartition(":")
     with socket.create_connection((host, int(port)), timeout=5) as connection:
         connection.sendall(word.encode())
@@ -106,7 +107,8 @@ def _say(address: str, word: str) -> str:
 
 
 def zookeeper_version() -> str:
-    """``ZooKeeper 3.8.0, java 17.0.15``, or without numbers if they are not installed."""
+    """Returns the versions, such as ``ZooKeeper 3.8.0, java 17.0.15``. The number is left out for a part that
+    is not installed."""
     names = " ".join(path.name for path in JARS.glob("zookeeper-[0-9]*.jar"))
     found = re.search(r"zookeeper-(\d[\d.]*\d)\.jar", names)
     java = re.search(r'version "([^"]+)"', said([find_program("java") or "java", "-version"]))

@@ -1,4 +1,4 @@
-"""More load than a cluster can serve."""
+"""Measures a cluster under more load than it can serve."""
 
 from quorate.bench.harness.program import require
 

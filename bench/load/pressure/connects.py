@@ -1,6 +1,6 @@
-"""Connections that cost the program which opens them little: HELLO, WELCOME, and nothing else.
+"""Opens connections as cheaply as possible: each sends HELLO, waits for WELCOME, and does nothing else.
 
-A whole client, or a task for each connection, takes more CPU time than the node that is to be measured.
+A whole client, or a task for each connection, would take more CPU time than the node being measured.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind
 
 UNANSWERED_MAX: Final = 500
-"""Greetings that may wait for their answers at a time. Beyond it, new connections are late."""
+"""The most handshakes that may be unanswered at once. At this limit, new connections are delayed."""
 ANSWER_SECONDS: Final = 30.0
-"""A node must answer a greeting within this time."""
+"""A node must answer a HELLO within this time."""
 _KIND_AT: Final = 4
-"""Where a frame's header has its kind."""
+"""The offset of the frame kind in a frame's header."""
 
 
 class Served(NamedTuple):
-    """Connections that were opened, greeted and closed."""
+    """Measurements of connections that were opened, and closed after the handshake."""
 
     connections: int
     seconds: float
-    """Until the last one was greeted."""
+    """The time until the last connection received its WELCOME."""
     cpu_seconds: float
     """CPU time of this process."""
     slowest_ms: float
@@ -35,14 +35,14 @@ class Served(NamedTuple):
 
 
 class Dialler:
-    """Opens connections to some nodes in turn. A context that closes them."""
+    """Opens connections to the given nodes round-robin. As a context manager, it closes them on exit."""
 
     def __init__(self, addresses: Sequence[tuple[str, int]]) -> None:
         self._addresses: Final = addresses
         self._hello: Final = encode_hello("pressure")
         self._epoll: Final = select.epoll()
         self._greeting: Final[dict[int, tuple[socket.socket, float]]] = {}
-        """Connections without an answer, and when they began."""
+        """The connections that still wait for WELCOME, with their start times, by file descriptor."""
         self._kept: Final[list[socket.socket]] = []
         self._slowest = 0.0
 
@@ -60,7 +60,7 @@ class Dialler:
         return self._open(count, 0, keep=True)
 
     def come_and_go(self, rate: float, seconds: float) -> Served:
-        """Opens connections at a steady rate, and closes each once it is greeted. Raises RuntimeError."""
+        """Opens connections at a steady rate, and closes each after its handshake. Raises RuntimeError."""
         self._slowest, cpu, count = 0.0, time.process_time(), int(rate * seconds)
         took = self._open(count, 1 / rate, keep=False)
         return Served(count, took, time.process_time() - cpu, self._slowest * 1000)

@@ -21,7 +21,7 @@ _OVERLAP_MIN: Final = 0.9
 
 
 def add_loads(loads: Sequence[Load]) -> Load:
-    """The sum of loads. Raises ValueError if one has no histogram or no start time."""
+    """Returns the sum of concurrent loads. Raises ValueError if a load has no histogram or no start time."""
     starts = _starts(loads)
     seconds = max(start + load.seconds for start, load in zip(starts, loads, strict=True))
     reasons: Counter[str] = Counter()
@@ -66,7 +66,8 @@ def _add_calls(parts: Sequence[Calls]) -> Calls:
 
 
 def _add_series(loads: Sequence[Load], starts: Sequence[float], seconds: float) -> list[Interval]:
-    """Assigns each interval to the second that contains its middle."""
+    """Merges the loads' time series into one-second intervals. Each input interval goes to the second that
+    contains its midpoint."""
     slots: list[list[Interval]] = [[] for _ in range(max(round(seconds), 1))]
     for start, load in zip(starts, loads, strict=True):
         for part in load.series:
@@ -128,7 +129,8 @@ def _add_hosts(loads: Sequence[Load]) -> Load:
 
 
 def _times(shape: Shape, hosts: int) -> Shape:
-    """The load of that many hosts. ``clients=1`` stays: it means one client in each process."""
+    """Returns the combined shape of ``hosts`` hosts that each run ``shape``. ``clients=1`` is not multiplied,
+    because it means one client in each process."""
     return replace(
         shape,
         callers=shape.callers * hosts,

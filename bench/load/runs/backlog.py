@@ -1,7 +1,7 @@
 """The backlog of the workloads ``drain`` and ``drain-transact``. It runs on trio and on asyncio.
 
-All tasks are submitted before the warm-up, so that neither the workers nor the servers' costs include that. A
-short trial tells how many the workers will need.
+All tasks are submitted before the warm-up, so that submitting them counts neither in the workers' results nor
+in the servers' costs. A short trial run estimates how many tasks the workers will need.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from quorate.router.client.openers import Openers
 
 TRIAL_SECONDS: Final = 0.5
 MARGIN: Final = 3
-"""The backlog lasts for workers that are this many times as fast as in the trial."""
+"""The backlog is large enough for workers that are this many times as fast as in the trial run."""
 
 
 @asynccontextmanager
 async def fill_backlog(
     client: Openers, workers: Sequence[Operation], arguments: LoaderArguments
 ) -> AsyncIterator[list[Operation]]:
-    """Fills the backlog, and removes the rest after the block. Yields the workers' operations, which raise
-    LoadFailed rather than wait for a task."""
+    """Fills the backlog, and clears the remaining tasks when the block exits. Yields the workers' operations,
+    which raise LoadFailed rather than wait for a task."""
     jobs, preparation = client.work_queue(arguments.prefix + BACKLOG), Preparation.of(arguments)
     batch = [value_of(arguments.shape)] * SUBMIT_MAX
 
@@ -60,7 +60,7 @@ async def fill_backlog(
 
 
 async def _measure_rate(workers: Sequence[Operation], most: int) -> float:
-    """Tasks a second, in a trial that takes at most ``most`` tasks."""
+    """Returns the workers' tasks per second, from a short trial run that takes at most ``most`` tasks."""
     began, taken = time.perf_counter(), 0
 
     async def repeat(worker: Operation) -> None:

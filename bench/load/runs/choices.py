@@ -66,12 +66,14 @@ def _random_bytes(size: int) -> bytes:
 
 
 class Mixed(Generic[T_co]):
-    """One caller's operation in ``mixed``: a read or a write, by the shape's share of reads."""
+    """One caller's operation in the ``mixed`` workload. Each call is randomly a read or a write, according to
+    the shape's share of reads."""
 
     def __init__(
         self, shape: Shape, caller: int, read: Callable[[], T_co], write: Callable[[], T_co]
     ) -> None:
-        self._draw: Final = random.Random(f"kind {caller}").random  # Independent of all callers' keys.
+        # Seeded differently from the callers' key choices.
+        self._draw: Final = random.Random(f"kind {caller}").random
         self._read_share: Final = shape.read_share
         self._calls: Final = {"read": read, "write": write}
         self.kind = "read"
@@ -83,7 +85,8 @@ class Mixed(Generic[T_co]):
 
 
 def recorder(operation: object, seen: Seen) -> Callable[[float], None]:
-    """A function that records the latency of the operation's latest call, also by kind if it is mixed."""
+    """Returns a function that records the latency of the operation's latest call. For a mixed operation, it
+    also records the latency under the call's kind."""
     if not isinstance(operation, Mixed):
         return seen.latencies.record
     mixed: Mixed[object] = operation

@@ -1,12 +1,14 @@
-"""Compares two runs, or two systems of one run, with a verdict on each figure.
+"""Compares two runs, or two systems of one run, with a verdict on each figure (a metric such as throughput or
+p99).
 
-A figure has changed if the interval of its ratio excludes 1, and the ratio exceeds the threshold; see
-``ratios.py``. The systems of one run get the same 95 % interval as in a report. Two runs get one of 99 %:
-they are a test for regressions, which many figures must pass at once. A figure that may be 0 has no ratio,
-and has changed if its ranges do not overlap.
+A figure has changed if the confidence interval of its ratio excludes 1, and the ratio exceeds the threshold;
+see ``ratios.py``. The systems of one run get the same 95 % interval as in a report. Two runs get a 99 %
+interval: comparing them is a test for regressions, which many figures must pass at once. A figure that may be
+0 has no ratio, and has changed if its ranges do not overlap.
 
-Failures are no noise. More of them in the mean of the repeats is worse, whatever the threshold and the number
-of repeats. The exception: failed calls on both sides of a workload that kills servers.
+Failures are never treated as noise. A higher mean of failures over the repeats is worse, whatever the
+threshold and the number of repeats. The exception: failed calls on both sides of a workload that kills
+servers.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ _NO_FAILURES: Final = Spread((0.0,))
 
 
 class Verdict(StrEnum):
-    """The verdict on a figure."""
+    """Whether a metric got better or worse, stayed the same, or has too few repeats to tell."""
 
     BETTER = "better"
     WORSE = "worse"
@@ -50,7 +52,7 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Compared:
-    """A figure that both sides have."""
+    """The comparison of one metric that both sides measured."""
 
     subject: str
     """The system. If two systems are compared, the one that is not the base."""
@@ -64,7 +66,8 @@ class Compared:
 
     @property
     def change(self) -> float | None:
-        """Of the median, relative to the old one; None if that is 0. For failures, of the mean."""
+        """The relative change from the old median to the new one, or None if the old median is 0. Failure
+        metrics use the means instead."""
         if self.figure in FAILURE_FIGURES:
             return self.new.mean / self.old.mean - 1 if self.old.mean else None
         return self.new.median / self.old.median - 1 if self.old.median else None
@@ -72,35 +75,36 @@ class Compared:
 
 @dataclass(frozen=True, slots=True)
 class Unmatched:
-    """Figures of one load that only one side has."""
+    """The metrics of one load that only one side measured."""
 
     subject: str
     shape: Shape
     side: str
-    """``old``, ``new``, or the name of a system."""
+    """The side that measured them: ``old``, ``new``, or the name of a system."""
     figures: tuple[str, ...]
 
 
 @dataclass(slots=True)
 class Comparison:
-    """The verdicts on all figures."""
+    """The verdicts on all metrics of a comparison."""
 
     confidence: float
-    """Of the intervals."""
+    """The confidence level of the intervals."""
     lines: list[Compared] = field(default_factory=list)
     alone: list[Unmatched] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     """Failures with their reasons, warnings, and other causes of a change, such as different hosts."""
 
     def of(self, verdict: Verdict) -> list[Compared]:
-        """Lines with a verdict."""
+        """Returns the lines that have the given verdict."""
         return [line for line in self.lines if line.verdict is verdict]
 
 
 def judge(
     name: str, old: Spread, new: Spread, threshold: float = THRESHOLD, ratio: Ratio | None = None
 ) -> Verdict:
-    """The verdict on the named figure. ``ratio`` is given if the two sides took turns."""
+    """Returns the verdict on the metric ``name``. ``ratio`` is the paired ratio if the two sides ran
+    alternately; otherwise an unpaired ratio is computed."""
     ratio = ratio or unpaired(new.values, old.values, STRICT)
     if min(len(old.values), len(new.values)) < REPEATS_MIN or (ratio is not None and ratio.interval is None):
         return Verdict.TOO_FEW
@@ -118,7 +122,8 @@ def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison
     found = Comparison(STRICT, notes=list(_differences(old, new)))
     olds, news = _figures(old), _figures(new)
     if new.max_p99_ms is not None:
-        # A rate search overloads the system on purpose, and a faster system at rates that are new.
+        # A rate search overloads the system on purpose, and a faster system is overloaded at rates that the
+        # old run never tried. So failed calls at those rates do not count.
         for key in news.keys() - olds.keys():
             news[key].pop(FAILED.name, None)
     for key in sorted((*olds, *(key for key in news if key not in olds)), key=_place):
@@ -147,7 +152,8 @@ def _add(
     threshold: float,
     turns: Sequence[Medians] = (),
 ) -> None:
-    """Adds the figures of one load. ``turns`` has the new and the old side, if they took turns."""
+    """Compares the metrics of one load, and adds the results to ``found``. ``turns`` holds the new and the
+    old side if they ran alternately."""
     subject, shape = key
     olds, news = old[1], new[1]
     for name, now in news.items():
@@ -178,7 +184,8 @@ def _judge_failures(name: str, shape: Shape, old: Spread, new: Spread, threshold
 
 
 def _figures(run: Run) -> dict[tuple[str, Shape], dict[str, Spread]]:
-    """The figures that can be better or worse, by system and load, even if every repeat failed."""
+    """Returns the metrics that can be better or worse, by system and load. Loads whose repeats all failed are
+    included."""
     found = {
         (load.subject, load.shape): {
             name: spread for name, spread in load.figures.items() if more_is_better(name) is not None
@@ -208,7 +215,8 @@ def _by_load(shape: Shape) -> tuple[Any, ...]:
 
 
 def _differences(old: Run, new: Run) -> Iterable[str]:
-    """Differences of hosts, versions and failures, which can change figures, too."""
+    """Yields notes on different hosts, different versions and failures, since these can also change the
+    metrics."""
     for name, was, now in old.machine.differences(new.machine):
         yield f"the hosts differ: {name} was {was}, now {now}"
     versions = {one.name: one.version for one in old.subjects}

@@ -28,7 +28,8 @@ td.text{min-width:11em}td.word,th.word{text-align:left}td small{color:var(--soft
 
 
 class Measured(Protocol):
-    """Results with their origin, which msgspec can encode."""
+    """Benchmark results that record when, where and how they were measured. msgspec must be able to encode
+    them."""
 
     @property
     def began(self) -> str:
@@ -36,15 +37,16 @@ class Measured(Protocol):
 
     @property
     def machine(self) -> MachineInfo:
-        """Where it ran."""
+        """The host on which the measurement ran."""
 
     @property
     def command(self) -> str:
-        """The command line that repeats it."""
+        """The command line that repeats the measurement."""
 
 
 def table(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
-    """A table of HTML cells. A cell that begins with ``<t`` has its own element."""
+    """Renders an HTML table from cells that are already HTML. A cell that begins with ``<t`` brings its own
+    ``<td>`` or ``<th>`` tag; the others are wrapped in one."""
 
     def row(cells: Iterable[str], tag: str) -> str:
         return "<tr>" + "".join(c if c.startswith("<t") else f"<{tag}>{c}</{tag}>" for c in cells) + "</tr>"
@@ -69,7 +71,7 @@ def swatch(number: int) -> str:
 
 
 def plots(panels: Iterable[Panel]) -> str:
-    """Plots side by side, as many as fit."""
+    """Renders plots in a grid, with as many in a row as fit."""
     figures = "".join(
         f"<figure><figcaption><b>{escape(one.title)}</b>{escape(one.about)}</figcaption>{one.image}</figure>"
         for one in panels
@@ -78,7 +80,7 @@ def plots(panels: Iterable[Panel]) -> str:
 
 
 def origin(measured: Measured) -> str:
-    """The host, the time and the command of a measurement."""
+    """Renders the host, the start time and the command line of a measurement as HTML."""
     machine = measured.machine
     facts = (
         f"begun {measured.began}",

@@ -1,10 +1,12 @@
-"""Writers, and many watchers that receive every event. It runs on trio and on asyncio.
+"""The ``fanout`` workload: writers, and many watchers that receive every event. It runs on trio and on
+asyncio.
 
 An operation is an event that reached a watcher. A latency is the time from a write until the last watcher has
 its event. The measurement ends when every watcher has every event.
 
-At a rate, a write that finds no free writer counts from when it was due. Any other counts from when it
-begins: the timers of Python, Go and Java are late by different amounts, up to a millisecond.
+In a fixed-rate load, the latency of a write that finds no free writer counts from when it was due. That of
+any other write counts from when it begins, because the timers of Python, Go and Java are late by different
+amounts, up to a millisecond.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from quorate.bench.load.runs.recording import Latencies, LoaderArguments, LoadFa
 from quorate.bench.load.runs.results import Load, Shape
 
 SETTLE_SECONDS: Final = 60.0
-"""For the last events to arrive."""
+"""How long to wait for the last events to reach all watchers."""
 _MORE_FILES: Final = 200
 """Open files of the process besides the watchers' connections."""
 
@@ -36,9 +38,9 @@ class Board:
         allow_files(watchers + _MORE_FILES)
         self._received: Final = [0] * watchers
         self._watchers_at: Final = Counter({0: watchers})
-        """How many watchers have received so many events."""
+        """For each number of received events, how many watchers have received exactly that many."""
         self.arrived: Final = array("d")
-        """When the last watcher received each event."""
+        """For each event, the time at which it reached the last of the watchers."""
         self._wanted = 0
         self._has_wanted = anyio.Event()
 
@@ -48,7 +50,7 @@ class Board:
         return range(len(self._received))
 
     def receive(self, watcher: int, events: int = 1) -> None:
-        """A watcher received its next events."""
+        """Records that a watcher has received ``events`` more events."""
         before = self._received[watcher]
         self._received[watcher] = before + events
         self._watchers_at[before + events] += 1
@@ -65,7 +67,8 @@ class Board:
             self._has_wanted.set()
 
     async def until(self, count: int) -> None:
-        """Waits until all watchers have received so many events. Raises LoadFailed if one received more."""
+        """Waits until all watchers have received ``count`` events. Raises LoadFailed if a watcher received
+        more."""
         self._wanted, self._has_wanted = count, anyio.Event()
         if len(self.arrived) < count:
             await self._has_wanted.wait()
@@ -74,11 +77,13 @@ class Board:
 
 
 Put = Callable[[int], Awaitable[int]]
-"""Writes for the caller with this number. Returns a number by which writes can be ordered."""
+"""A function that writes once for the caller with the given number. It returns a number that orders the write
+among all writes."""
 
 
 async def measure(board: Board, put: Put, arguments: LoaderArguments, begun: Callable[[], None]) -> Load:
-    """Writes for some time, after the warm-up. Raises LoadFailed or TimeoutError."""
+    """Runs the warm-up, and then measures writes for the configured time. Raises LoadFailed or
+    TimeoutError."""
     if arguments.warm_up:
         await _run(board, put, arguments.shape, arguments.warm_up)
     begun()
@@ -116,7 +121,8 @@ async def _run(board: Board, put: Put, shape: Shape, seconds: float) -> Load:
 
 
 def allow_files(count: int) -> None:
-    """Lets the process open so many files. Raises LoadFailed if it may not."""
+    """Increases the process's open-file limit to at least ``count``. Raises LoadFailed if that is not
+    permitted."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != resource.RLIM_INFINITY and soft < count:
         try:
