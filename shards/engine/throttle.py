@@ -1,8 +1,8 @@
 """Limits how many groups hold an election, or announce their leader to a returning node, at the same time.
 
-A group gets a ticket when another one returns its own. The limit doubles while groups are served quickly, and
-halves when they are not. So rounds stay short even on slow nodes, which must exchange heartbeats between
-rounds.
+A group needs a ticket to start. At the limit, it must wait until another group returns its ticket. The limit
+doubles while groups finish quickly, and halves when they do not. So rounds stay short even on slow nodes,
+which must exchange heartbeats between rounds.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ class Throttle:
             ticket.served_ms = now_ms
             self._pace(now_ms, ticket, is_full=is_full)
         if ticket.node is not None and now_ms >= ticket.began_ms + LINGER_MS:
-            return True  # The node may be gone again, or needs a snapshot.
+            return True  # The node may be down again, or may need a snapshot.
         return driver.is_quiesced or (ticket.served_ms > 0 and now_ms >= ticket.served_ms + LINGER_MS)
 
     def _pace(self, now_ms: int, ticket: Ticket, *, is_full: bool) -> None:

@@ -32,7 +32,7 @@ class Ticks:
         """Whether a tick has passed since :meth:`plan_sleep`."""
 
     def due(self, now_ms: int) -> int:
-        """Returns the number of ticks since the last call."""
+        """Returns how many ticks have become due since the last call, and schedules the next tick."""
         if now_ms < self._at_ms:
             return 0
         ticks = (now_ms - self._at_ms) // self._tick_ms + 1

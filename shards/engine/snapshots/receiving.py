@@ -51,9 +51,9 @@ class IncomingSnapshot:
     def __init__(
         self, group: GroupId, node: NodeId, message: Message, membership: Membership, epoch: int, now_ms: int
     ) -> None:
-        """``node`` sends the snapshot, and ``message`` is the consensus message that came with its first
-        part. The snapshot's rows are stored under the generation number ``epoch``, which keeps them apart
-        from the replica's current rows. The replica must never have used that number."""
+        """Starts receiving a snapshot. ``node`` is its sender, and ``message`` is the consensus message that
+        came with its first part. The snapshot's rows are stored under the generation number ``epoch``, which
+        keeps them apart from the replica's current rows. The replica must never have used that number."""
         self.group: Final = group
         self.node: Final = node
         self.replica: Final[ReplicaId] = message.receiver
@@ -68,7 +68,8 @@ class IncomingSnapshot:
         self.is_complete = False
         """Whether all rows are stored and their hash is right."""
         self.expected = 1
-        """Number of the next part to store. The head was part 0."""
+        """The number of the next part to store. Part 0 is the snapshot's header, which has already been
+        handled."""
         self._has_rows = False
         self._pending: deque[bytes] = deque()
         self._pending_bytes = 0
@@ -132,7 +133,8 @@ class IncomingSnapshot:
 
 
 Reopen = Callable[[StoredReplica, GroupDriver], GroupDriver]
-"""Loads a replica from the store, in place of the previous driver."""
+"""A function that loads a replica from the store, and returns the driver that replaces the given previous
+one."""
 
 
 class _Installation(NamedTuple):
@@ -167,7 +169,7 @@ class SnapshotReceiver:
         self._unsynced: list[_Installation] = []
         self._pace: Final = Pace(self._settings.snapshot_bytes_a_second)
         self.installed = 0
-        """Snapshots installed here since the start."""
+        """The number of snapshots that this node has installed since it started."""
 
     @property
     def is_idle(self) -> bool:
@@ -176,7 +178,7 @@ class SnapshotReceiver:
         return not (self._receiving or self._abandoned)
 
     def of_voters(self) -> list[GroupId]:
-        """The groups whose replica here votes, and is being sent a snapshot."""
+        """Returns the groups whose replica on this node is a voter and is receiving a snapshot."""
         return sorted(group for group in self._receiving if self._groups[group].replica.is_voter)
 
     @property
@@ -192,7 +194,8 @@ class SnapshotReceiver:
         return self._pace.wait_ms(now_ms) if self._has_parts else self._settings.snapshot_silence_ms
 
     def describe(self, group: GroupId) -> list[Transfer]:
-        """The snapshot that a group is receiving, for the status."""
+        """Returns the node status entry for the snapshot that ``group`` is receiving, as a list. The list is
+        empty if the group is receiving none."""
         snapshot = self._receiving.get(group)
         if snapshot is None:
             return []
@@ -281,13 +284,14 @@ class SnapshotReceiver:
             self._abandoned.append(snapshot)
 
     def tick(self, now_ms: int) -> None:
-        """Gives up snapshots whose sender has gone silent."""
+        """Abandons the snapshots whose sender has sent no part for too long."""
         for group, snapshot in list(self._receiving.items()):
             if now_ms - snapshot.heard_ms > 2 * self._settings.snapshot_silence_ms:
                 self.abandon(group)
 
     def round(self, now_ms: int) -> None:
-        """Stores one part or installs one snapshot, and deletes the rows of abandoned ones."""
+        """Stores one part of a snapshot or installs one snapshot, and deletes the rows of abandoned
+        snapshots."""
         if self._receiving:
             self._advance(now_ms)
         if self._abandoned and not self._writer.is_stalled:
@@ -329,7 +333,8 @@ class SnapshotReceiver:
         group, index, term = snapshot.group, snapshot.index, snapshot.term
         previous = self._groups[group]
         del self._receiving[group]
-        if previous.leads:  # A leader has every committed entry, and its commit index is about to show that.
+        # A leader needs no snapshot: it has every committed entry, even if its commit index lags.
+        if previous.leads:
             self._abandoned.append(snapshot)
             return
         replica = previous.replica

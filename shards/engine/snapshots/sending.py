@@ -1,4 +1,4 @@
-"""Sends snapshots, at a group's leader.
+"""Sends snapshots from a group's leader to its followers.
 
 When a follower needs entries that the leader has already cut from its log, the leader has the group's applied
 state written to the store and opens a cursor on it. The cursor keeps showing that state, whatever is written
@@ -58,9 +58,10 @@ class OutgoingSnapshot:
         view: StateView,
         now_ms: int,
     ) -> None:
-        """``entry`` is the term and index of the last log entry that the snapshot includes. ``view`` reads
-        the group's rows as of that entry, and ``membership`` is its membership then. ``at`` is the receiver's
-        node and boot id. ``transfer`` is an id for this transfer that this node has never used before."""
+        """Prepares a snapshot for sending. ``entry`` is the term and index of the last log entry that the
+        snapshot includes. ``view`` reads the group's rows as of that entry, and ``membership`` is its
+        membership then. ``at`` is the destination: the receiver's node and boot id. ``transfer`` is an id for
+        this transfer that this node has never used before."""
         self.group: Final = group
         self.receiver: Final = receiver
         self.node, self.boot_id = at
@@ -96,7 +97,8 @@ class OutgoingSnapshot:
         return len(part)
 
     def send_again(self, term: Term, outbox: Outbox) -> None:
-        """Sends the unacknowledged parts over a new connection: the old one may have lost them."""
+        """Resends the unacknowledged parts after a reconnect, because the old connection may have lost
+        them."""
         for number, part in self._window:
             self._send(term, number, part, outbox)
 
@@ -147,20 +149,23 @@ class SnapshotSender:
         """The number of the latest transfer. Numbering starts from the boot id: a receiver may still have
         parts from before this node's restart, and must not continue them with parts of a new transfer."""
         self._wanted: dict[_Key, NodeId] = {}
-        """Followers whose snapshot begins as soon as the applied state is written."""
+        """The followers whose snapshot can begin as soon as the group's applied state is written to the
+        store, each with its node."""
         self._sending: dict[_Key, OutgoingSnapshot] = {}
         self._outgoing_copies: Final = outgoing_copies
         self._copy_of: dict[_Key, OutgoingCopy] = {}
-        """The copy for each follower that needs a snapshot, from the first attempt on."""
+        """For each follower that needs a snapshot, the record of the request for room on its node. It is kept
+        across retries."""
         self._asking = 0
-        """How many of them wait for a measurement or an answer. They count toward the limit on transfers."""
+        """The number of snapshots that are waiting for their size to be measured, or for the receiver to say
+        whether it has room. They count toward the limit on transfers."""
         self._retry_ms: dict[_Key, int] = {}
         """When to try again, for followers whose transfer failed."""
         self._refused: dict[_Key, str] = {}
-        """Why followers refused a snapshot."""
+        """For each follower that has refused a snapshot, the reason that it gave."""
         self._pace: Final = Pace(self._settings.snapshot_bytes_a_second)
         self.sent = 0
-        """Snapshots that followers have installed, since the start."""
+        """The number of snapshots from this node that followers have installed since the node started."""
 
     @property
     def is_idle(self) -> bool:
@@ -174,7 +179,7 @@ class SnapshotSender:
         return {group for group, _ in self._wanted}
 
     def sends_to(self, node: NodeId) -> bool:
-        """Whether the node is being sent a snapshot, or soon will be."""
+        """Whether a snapshot is being sent to ``node``, or soon will be."""
         return node in self._wanted.values() or any(
             copy.node == node and not copy.is_refused for copy in self._copy_of.values()
         )
@@ -211,7 +216,8 @@ class SnapshotSender:
                 self._fail(now_ms, key, 0)
 
     def _follow_copies(self, now_ms: int) -> None:
-        """Ends the transfers that have run out of room, and the copies that no follower needs any more."""
+        """Fails the transfers whose receiver has run out of room, and releases the room reserved for
+        snapshots that no follower needs any more."""
         for key, copy in list(self._copy_of.items()):
             if copy.is_refused and key in self._sending:
                 self._fail(now_ms, key, 0)

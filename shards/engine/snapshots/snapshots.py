@@ -1,4 +1,4 @@
-"""All snapshot transfers of one node, as the engine sees them."""
+"""The engine's single interface to all snapshot transfers of one node."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _NONE: Final[Set[GroupId]] = frozenset()
 
 class Snapshots:
     """Bundles the node's snapshot sender, snapshot receiver and backup transfers, and the requests for room
-    that snapshots share with moves of slots."""
+    on a receiving node, which both snapshots and slot moves make."""
 
     def __init__(self, context: NodeContext, *, store: Store, writer: StoreWriter, reopen: Reopen) -> None:
         self.receiver: Final = SnapshotReceiver(context, store=store, writer=writer, reopen=reopen)
@@ -76,8 +76,8 @@ class Snapshots:
         return min(transfers_ms, self.backups.wake_in_ms(now_ms))
 
     def round(self, now_ms: int) -> None:
-        """Advances measuring, sending, receiving and backups by at most one part each. Call it only while
-        the store accepts writes."""
+        """Does at most one step of each kind of work: measuring a group's size, sending a snapshot, receiving
+        a snapshot, and making a backup. Call it only while the store accepts writes."""
         self.outgoing_copies.round(now_ms)
         self.sender.round(now_ms)
         self.receiver.round(now_ms)

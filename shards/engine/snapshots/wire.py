@@ -2,8 +2,8 @@
 
 A snapshot is sent in parts, numbered from 0: a head, parts with rows, and an end with the hash of all rows.
 Each part is a SNAPSHOT section. It begins with a Raft message of kind SNAPSHOT, whose ``index`` and
-``log_term`` are those of the snapshot's last entry, ``context`` is the transfer's number, and ``hint`` the
-part's. The part follows:
+``log_term`` are those of the snapshot's last entry, ``context`` is the transfer's number, and ``hint`` is the
+part's number. The part follows:
 
     head   ``0 u8 | version u16 | membership``
     rows   ``1 u8 | rows``, each ``key length u32 | value length u32 | key | value``, in key order
@@ -41,9 +41,10 @@ class Taken:
     them."""
 
     GOING_ON: Final = 0
-    """``number`` is the next expected part; all parts before it are stored."""
+    """The transfer continues. The reply's ``number`` is the next expected part; all parts before it are
+    stored."""
     INSTALLED: Final = 1
-    """The receiver has this state, or a later one, durably."""
+    """The receiver has durably stored the snapshot's state, or a later state."""
     REFUSED: Final = 2
     """The receiver cannot use this snapshot; ``text`` says why."""
     BUSY: Final = 3
@@ -53,7 +54,8 @@ class Taken:
 
 
 class Reply(NamedTuple):
-    """The reply of a snapshot's receiver to its sender."""
+    """The reply of a snapshot's receiver to its sender. ``taken`` is the status code, and ``number`` is the
+    next part that the receiver expects."""
 
     group: GroupId
     replica: ReplicaId

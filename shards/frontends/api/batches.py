@@ -1,16 +1,19 @@
 """Runs the calls of ``SessionService.Batch``.
 
-A new task and cancel scope would cost as much as the call itself, so both serve one call after another.
+A new task and cancel scope would cost as much as the call itself, so each worker task and its scope are
+reused for one call after another.
 
-Any call may wait for long, if only because its group is down. So each call begins at once, or is refused.
+Any call may block for a long time, if only because its group is down. So calls never queue behind each other:
+each begins at once, or is refused.
 
-When the node stops, a session with a secret loses no call. Calls in flight end as usual. Those that wait are
-withdrawn, and like all later ones they get the result ``repeat``. A program gets the same by half-closing the
-stream of such a session, when it has its own reason to move.
+When the node stops, a session with a secret loses no call. Calls in flight end as usual. Waiting calls are
+withdrawn, and they and all later calls get the result ``repeat``. A program can trigger the same behavior by
+half-closing the stream of such a session, when it has its own reason to move.
 
-A *bound wait*, such as a message's for its reply, cannot be returned. So if the node stops, or a ping says
-``wants_to_leave``, a session with one stays until it has ended, and is served as usual. Only its new messages
-are held back, to be returned.
+A *bound wait* is a call that has had an effect and now waits, such as a message that awaits its reply. It
+cannot be handed back to the program to repeat at another node. So if the node stops, or a ping says
+``wants_to_leave``, a session with a bound wait stays until that wait has ended, and is served as usual. Only
+its new messages are held back; they later get the result ``repeat``.
 """
 
 from __future__ import annotations
@@ -34,20 +37,22 @@ from quorate.shards.frontends.grpc.rereading import Rereading
 
 BYTES_MAX: Final = 64 << 20
 CALL_BYTES: Final = 2048
-"""The calls under way may weigh ``BYTES_MAX``. Each weighs its request, and this."""
+"""The overhead that is counted for each call in progress, on top of its request's size. All calls of a stream
+may total ``BYTES_MAX``."""
 IDLE_MAX: Final = 1024
 SLICE_CALLS: Final = 512
 MESSAGE_BYTES: Final = 256 * 1024
 DRAIN_S: Final = 2.0
-"""When the node stops, calls in flight may take this long."""
+"""The seconds that calls in flight get to finish when the node stops."""
 LOOK_S: Final = 0.01
-"""How often a departure polls for the end of calls. An event would add work to the path of every call."""
+"""The seconds between checks for unfinished calls while a session leaves this node. Polling is used because
+an event would add work to every call."""
 STOPPING: Final = "the node is about to stop"
 _REPEAT: Final = described(Unavailable(STOPPING))
 Request: Final = class_of("SessionServiceBatchRequest")
 _Response: Final = class_of("SessionServiceBatchResponse")
 _Result = tuple[int, bytes, dict[str, Any] | None]
-"""A call's id, and its response or its error."""
+"""A call's id, its encoded response, and its error fields (None if it succeeded)."""
 _id_of: Final = itemgetter(0)
 
 
@@ -61,7 +66,7 @@ class _Call:
 
 
 class Batch:
-    """One stream."""
+    """Serves one ``SessionService.Batch`` stream: runs its calls concurrently, and sends their results."""
 
     def __init__(self, session: Session, exchange: Exchange) -> None:
         self._session: Final = session
@@ -73,21 +78,23 @@ class Batch:
         self._reads: Final = Rereading(lambda: exchange.unsent_bytes, exchange.drained)
         self._response, self._response_bytes = _Response(), 0
         self._written: list[_Result] = []
-        """The results of writes, until they are put in order."""
+        """The results of finished writes that are waiting to be sorted by call id and sent."""
         self._sender: Final = trio.lowlevel.ParkingLot()
         self._has_ended = self._is_leaving = self._has_had_calls = self._must_leave = False
         self.bound_waits = 0
         self._limit: Final = trio.CancelScope()
 
     def leave_after_waits(self) -> None:
-        """Sends the program to another node as soon as it has no bound wait."""
+        """Tells the program to move to another node as soon as this stream has no bound wait (a waiting call
+        that cannot be repeated elsewhere)."""
         self._must_leave = True
         if not self.bound_waits and not self._is_leaving:
             self._session.leave()
             self.leave()
 
     def leave(self) -> None:
-        """The session is about to move: withdraws the calls that wait, and begins no more."""
+        """Prepares for the session's move to another node: withdraws the waiting calls, and starts no new
+        calls."""
         self._is_leaving = True
         self._limit.relative_deadline = DRAIN_S
         for call in self._calls.values():
@@ -96,7 +103,7 @@ class Batch:
                 self._give_up(call)
 
     async def serve(self, first: Any) -> None:
-        """Serves until the program sends no more, and all its calls have ended."""
+        """Serves the stream until the program has stopped sending and all its calls have ended."""
         with self._limit:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._receive, first, nursery)
@@ -107,7 +114,8 @@ class Batch:
                     self._send()
                 nursery.cancel_scope.cancel()
             groups = self._session.client.driver.core.groups
-            # The next node would fence a withdrawal that is still on its way, and its element would be lost.
+            # Wait for withdrawals in flight. After the takeover they would be fenced off, and an element that
+            # the withdrawn call had taken would be lost.
             while self._is_leaving and any(group.is_withdrawing for group in groups.values()):  # noqa: ASYNC110
                 await trio.sleep(LOOK_S)
         if self._limit.cancelled_caught:
@@ -116,8 +124,9 @@ class Batch:
     async def _answer_writes(self) -> None:
         """Answers the writes to a partition in the order in which they took effect, if their ids ascend.
 
-        trio runs the tasks that it wakes together in any order. One pass later, all of them have their
-        results here. Results of that later pass may still lack earlier ones, so they wait for the next."""
+        trio runs the tasks that it wakes together in any order. One scheduler pass later, all these tasks
+        have stored their results. A result stored during that later pass may still be ahead of missing
+        earlier results, so it waits for the next call of this method."""
         ripe, self._written = self._written, []
         if ripe and self._calls:
             await trio.lowlevel.checkpoint()
@@ -145,7 +154,8 @@ class Batch:
                 break
             request = Request.FromString(data)
         self._has_ended = True
-        # An empty stream only probes a balancer, and must not wait for the withdrawals of a takeover.
+        # A stream without calls only probes a load balancer, so it must not wait for the withdrawals that
+        # precede a session's move.
         if self._has_had_calls and self._session.moving is not None and not self._is_leaving:
             self.leave()
         self._sender.unpark()
@@ -200,7 +210,7 @@ class Batch:
                         self._finish(call, await (self._reads.answer(run) if call.invoker.is_read else run()))
                     except EXPECTED as error:
                         self._finish(call, b"", described(error))
-                    if call.is_given_up:  # Its outcome came first, but the scope is used up.
+                    if call.is_given_up:  # The call finished first, but a cancelled scope cannot be reused.
                         break
             if scope.cancelled_caught:
                 is_undone = call.invoker.is_undone or call.is_held_back
@@ -208,7 +218,7 @@ class Batch:
                 self._finish(call, b"", _REPEAT if call.is_moved else error_of_call)
 
     def _run(self, call: _Call) -> Awaitable[bytes]:
-        if call.is_held_back:  # The caller awaits this until the call is returned or given up.
+        if call.is_held_back:  # A held-back call blocks until the session moves or the program cancels it.
             return trio.sleep_forever()  # noqa: ASYNC105
         return call.invoker.answer(self._session, call.invoker.parse(call.request))
 

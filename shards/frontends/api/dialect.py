@@ -1,4 +1,4 @@
-"""The words and limits of ``quorate.v1``, for its port."""
+"""The error texts, limits and special methods with which ``quorate.v1`` configures the shared gRPC server."""
 
 from __future__ import annotations
 
@@ -29,5 +29,6 @@ API: Final = Dialect(
     refuse=lambda denial: failure_of(error_of(denial)),
     no_http=NO_HTTP,
     leave_s=DRAIN_S + 1,
-    streams_max=STREAMS_MAX + 8192,  # The rest is room for calls that the service refuses with a reason.
+    # The extra streams let the service itself refuse excess calls, with a reason.
+    streams_max=STREAMS_MAX + 8192,
 )

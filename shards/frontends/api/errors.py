@@ -1,4 +1,4 @@
-"""Python's exceptions as the API's errors."""
+"""Converts Python exceptions to the errors of the gRPC API."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.wire.status import Status
 
 EXPECTED: Final = (QuorateError, TypeError, ValueError, LookupError, DecodeError)
-"""The errors of handles and conversions. Anything else is a bug."""
+"""The exceptions that handles and message conversions may raise. Any other exception is a bug."""
 TEXT_CHARS_MAX: Final = 400
-"""Clients of gRPC limit the size of trailers."""
+"""The maximum length of an error message. gRPC clients limit the size of the trailers that carry it."""
 _NO_SESSION: Final = "the session has ended, or a balancer has sent this call to another node; open another"
 _STATUS: Final = {
     "InvalidArgument": Status.INVALID_ARGUMENT,
@@ -46,39 +46,43 @@ _STATUS: Final = {
 
 
 class Unauthenticated(PermissionDenied):
-    """The caller has shown no valid secret, token or certificate."""
+    """The caller has presented no valid secret, token or certificate."""
 
 
 class CallerLapsed(Unauthenticated):
-    """The caller's token or user ended during a call without a session. The call may have had its effect."""
+    """The caller's token or user became invalid during a call without a session. The call may have taken
+    effect."""
 
     retry = Retry.AMBIGUOUS
 
 
 class SessionLapsed(SessionLost):
-    """The same in a session. Its kind is SessionLost, since clients then resume their watches in a new
-    session, with the token that their file has by now. Its status still says why."""
+    """The caller's token or user became invalid during a session. The error's kind is SessionLost, because
+    clients then resume their watches in a new session, with the current token from their token file. The gRPC
+    status is still UNAUTHENTICATED."""
 
 
 def error_of(denial: Denial) -> QuorateError:
-    """A denial of the gate as the API's error."""
+    """Converts a denial by the gate, which authenticates callers, to the exception that the API reports."""
     return Unavailable(denial.text) if denial.cause == Cause.NO_NEWS else Unauthenticated(denial.text)
 
 
 def cancelled(*, is_undone: bool, outage: str = "") -> dict[str, Any]:
-    """The error of a call that its caller has given up. ``outage`` names the groups that it may have waited
+    """Returns the fields of the ``Error`` message for a call that its caller has cancelled. ``is_undone``
+    says that the call left no effect. ``outage`` names the unavailable groups that the call may have waited
     for."""
     retry = Retry.SAFE if is_undone else Retry.AMBIGUOUS
     return {"kind": "Cancelled", "message": f"the caller gave up{outage}", "retry": retry}
 
 
 def described(error: BaseException) -> dict[str, Any]:
-    """The fields of an ``Error``."""
-    text = str(error).removesuffix(TYPE_ADVICE)[:TEXT_CHARS_MAX]  # Only Python can follow that advice.
+    """Converts an exception to the fields of the API's ``Error`` message."""
+    text = str(error).removesuffix(TYPE_ADVICE)[:TEXT_CHARS_MAX]  # That advice is only for Python users.
     if isinstance(error, ClientClosed):  # The call was not sent.
         return {"kind": "SessionLost", "message": _NO_SESSION, "retry": Retry.SAFE}
     if isinstance(error, PermissionDenied) and text.startswith(SUPERSEDED.decode()):
-        # A stream of the previous node has not ended yet. Its program continues it at the next.
+        # The session has moved, but this stream at its previous node is still open. The program continues the
+        # stream at the new node.
         retry = Retry.AMBIGUOUS if error.retry == Retry.AMBIGUOUS else Retry.SAFE
         return {"kind": "SessionLost", "message": text, "retry": retry}
     if isinstance(error, LookupError):
@@ -93,12 +97,13 @@ def described(error: BaseException) -> dict[str, Any]:
 
 
 def failure_of(error: BaseException) -> Failure:
-    """How a call of gRPC ends with an exception."""
+    """Converts an exception to the ``Failure`` (status, message and trailers) that ends a gRPC call."""
     return failure(described(error), Status.UNAUTHENTICATED if isinstance(error, SessionLapsed) else 0)
 
 
 def failure(error: dict[str, Any], status: int = 0) -> Failure:
-    """How a call of gRPC ends with that error. Its kind gives the status, unless one is given."""
+    """Builds the ``Failure`` that ends a gRPC call from the fields of an ``Error`` message. If ``status`` is
+    0, the error's kind determines the gRPC status."""
     kind = error["kind"]
     status = status or _STATUS.get(kind) or _STATUS.get(SCHEMA.errors[kind], Status.FAILED_PRECONDITION)
     return Failure(

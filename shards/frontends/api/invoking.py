@@ -18,7 +18,8 @@ from quorate.shards.frontends.api.messages import ABSENT, SCHEMA, class_of, fiel
 from quorate.shards.frontends.api.sessions import Session, Unsettled
 
 HANDLES_MAX: Final = 4096
-"""A session caches this many handles, whose targets have up to ``TARGET_BYTES_MAX``."""
+"""The maximum number of handles that a session caches. A handle whose encoded target exceeds
+``TARGET_BYTES_MAX`` is not cached."""
 TARGET_BYTES_MAX: Final = 4096
 SERVICES: Final = {service.name: service for service in SCHEMA.services}
 METHODS: Final = {
@@ -30,7 +31,8 @@ METHODS: Final = {
 
 
 class Invoker:
-    """Calls one method."""
+    """Runs one method of the gRPC API: parses a request, calls the matching Python handle, and encodes the
+    result."""
 
     def __init__(self, service: Service, method: Method) -> None:
         arguments = SCHEMA.messages[method.request].fields[1:]
@@ -46,10 +48,11 @@ class Invoker:
             self.kind == "taking" and self.is_undone and not self.name.startswith(("try_", "poll"))
         )
         self.is_idle_wait: Final = waits_to_take or self.name.startswith("wait_for")
-        """Whether it may wait for long, and another node can as well wait instead."""
+        """Whether the call may block for a long time, and can be withdrawn and repeated at another node."""
         self.is_message: Final = service.name == "Group" and self.name.startswith("send")
         self.is_bound_wait: Final = self.is_message or (service.name, self.name) == ("Round", "leave")
-        """Whether it waits for other programs after it has had an effect, so that it cannot change nodes."""
+        """Whether the call waits for other programs after it has taken effect. Such a call cannot move to
+        another node."""
         self._is_of_holder: Final = method.name == "complete_many" or (
             method.kind == "plain" and (service.target == "HeldTarget" or service.name == "KvLease")
         )
@@ -65,16 +68,18 @@ class Invoker:
         self._adapter: Final = _ADAPTERS.get(f"{service.name}.{method.name}") or _ADAPTERS.get(method.name)
 
     def room(self, limit: int) -> int:
-        """A limit on the calls under way, as it applies to this method. Releases, completions and renewals
-        get an eighth more, because the calls that have reached the limit may be waiting for them."""
+        """Returns ``limit``, a limit on calls in progress, adjusted for this method. Releases, completions
+        and renewals get an eighth more, because the calls that have reached the limit may be waiting for
+        them."""
         return limit + limit // 8 if self._is_of_holder else limit
 
     def session_id(self, request: Any) -> str:
-        """The session that a request names."""
+        """Returns the id of the session that a request names."""
         return str(self._target(request.target).session)
 
     def owner(self, session: Session, request: Any) -> Any:
-        """The handle or grant that a request is for; None for a grant that the session has forgotten."""
+        """Returns the handle or grant that a request addresses. Returns None for a grant that the session has
+        forgotten."""
         name, target, handles = self._service.name, request.target, session.handles
         found = handles.get((name, target))
         if found is not None:
@@ -85,7 +90,9 @@ class Invoker:
                 raise ValueError(f"this is a {type(found).__name__}: call {type(found).__name__}Service")
             return found
         found = self.open(session.client, request)
-        if name == "KvLease":  # It remembers its release, which a later lease of that number must not.
+        # Not cached: a lease handle remembers its release, which a later lease with the same id must not
+        # inherit.
+        if name == "KvLease":
             return session.kv_leases.get(_lease_key(found), found)
         if len(target) <= TARGET_BYTES_MAX:
             if len(handles) >= HANDLES_MAX:
@@ -94,12 +101,12 @@ class Invoker:
         return found
 
     def open(self, client: Client, request: Any) -> Any:
-        """A new handle for the target of a request."""
+        """Creates a new handle for the target of a request."""
         return _opener(self._service.name)(client, self._target(request.target))
 
     def call(self, session: Session, request: Any) -> Any:
-        """Calls the method. Returns an awaitable, or the iterator of a listing. Either this or the awaitable
-        may raise :class:`Unsettled`."""
+        """Calls the Python method that the request names. Returns an awaitable, or an iterator for a listing.
+        Both this call and the awaitable may raise :class:`Unsettled`."""
         owner, arguments = self.owner(session, request), self.arguments(request)
         if owner is None:
             return self._forgotten()
@@ -112,7 +119,7 @@ class Invoker:
         return getattr(owner, self.name)(**arguments)
 
     async def answer(self, session: Session, request: Any) -> bytes:
-        """Calls a method that has one response, and returns that."""
+        """Calls a method that has a single response, and returns the encoded response."""
         while True:
             try:
                 return self.response(session, await self.call(session, request))
@@ -125,7 +132,8 @@ class Invoker:
         return False
 
     def response(self, session: Session, result: Any, **more: Any) -> bytes:
-        """Encodes a result. The session keeps the grants in it."""
+        """Encodes a result as the method's response. Any grants in the result are registered with the
+        session."""
         if self._write is None:
             return b""
         data: bytes = self._response(result=self._write(result, session), **more).SerializeToString()
@@ -134,14 +142,15 @@ class Invoker:
 
 @cache
 def invoker_of(path: str) -> Invoker:
-    """Raises ValueError for an unknown method."""
+    """Returns the invoker for the gRPC method at ``path``. Raises ValueError for an unknown method."""
     if path not in METHODS:
         raise ValueError(f"there is no method {path!r:.100}; the service may be older than the client")
     return Invoker(*METHODS[path])
 
 
 def single(path: str) -> Invoker:
-    """The same for a call in a batch or a transaction."""
+    """Returns the invoker for a call in a batch or a transaction. Raises ValueError if the method is unknown
+    or streams its responses."""
     invoker = invoker_of(path)
     if invoker.kind not in ("plain", "taking"):
         raise ValueError(f"{path} has many responses, so it needs a gRPC call of its own")
@@ -203,7 +212,9 @@ def _step(session: Session, invoker: Invoker, data: bytes, index: int) -> Step[A
 
 
 async def _delete(session: Session, delete: Bound, **arguments: Any) -> Any:
-    """A task that deletes what it was granted lets go by that. But tasks here serve any of the program's."""
+    """Runs a deletion with the session, rather than the current task, as its caller. A task that deletes a
+    primitive thereby gives up its own grants of it. That would be wrong here, where a worker task serves
+    calls from any part of the program."""
     token = CALLER.set(session)
     try:
         return await delete(**arguments)

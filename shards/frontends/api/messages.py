@@ -1,4 +1,5 @@
-"""The API's messages for Google's ``protobuf``, and their conversion from and to Python's objects."""
+"""Builds the API's message classes with Google's ``protobuf``, and converts messages to and from Python
+objects."""
 
 from __future__ import annotations
 
@@ -21,21 +22,23 @@ from quorate.router.languages.schema import PACKAGE, SCALARS, Field, Message, ca
 SCHEMA: Final = load()
 API_VERSION: Final = SCHEMA.api_version()
 MEMBERS_MAX: Final = 16_384
-"""The most members of a list in a request."""
+"""The maximum number of items in a list field of a request."""
 ABSENT: Final[Any] = object()
-"""A missing value, since None is a value."""
+"""A sentinel for a missing value, since None is a valid value."""
 CREATION: Final = "creation"
 """The position of a watch whose primitive does not exist yet."""
 _UNREADABLE: Final = b"\xd8\x18\x5a"
-"""CBOR's tag 24, before bytes with a length of 32 bits."""
+"""The prefix that marks an undecodable value: CBOR tag 24, then the header of a byte string with a 32-bit
+length."""
 _Type: Final = descriptor_pb2.FieldDescriptorProto
 
 
 class Holder(Protocol):
-    """A session, as answers need it."""
+    """The part of a session that encoding a response needs: it registers the grants in the response."""
 
     def hold(self, held: Held) -> dict[str, Any]:
-        """Keeps a grant, and returns its fields ``held``, ``until`` and ``ticket``."""
+        """Registers a grant with the session. Returns the values of the response fields ``held``, ``until``
+        and ``ticket``."""
 
 
 Read = Callable[[Any], Any]
@@ -43,8 +46,9 @@ Write = Callable[[Any, Holder], Any]
 
 
 def describe(*, is_raw: bool = False) -> Any:
-    """The specification as a file descriptor. In the raw one, targets stay bytes, by which sessions cache
-    handles, and a union keeps all its fields: a `oneof` would silently drop all but the last."""
+    """Returns the API's schema as a protobuf file descriptor. With ``is_raw``, a request's target stays
+    undecoded bytes, which sessions use as the key of their handle cache. A union then also keeps all its
+    fields, whereas a `oneof` would silently drop all but the last."""
     file = descriptor_pb2.FileDescriptorProto(
         name="quorate/v1/quorate_generated.proto", package=PACKAGE, syntax="proto3"
     )
@@ -84,18 +88,19 @@ _POOL.Add(describe(is_raw=True))
 
 @cache
 def class_of(name: str) -> Any:
-    """The class of a message."""
+    """Returns the protobuf class of the API message called ``name``."""
     return message_factory.GetMessageClass(_POOL.FindMessageTypeByName(f"{PACKAGE}.{name}"))
 
 
 def encode(name: str, /, **fields: Any) -> bytes:
-    """A message with these fields."""
+    """Serializes the API message called ``name`` with the given fields."""
     data: bytes = class_of(name)(**fields).SerializeToString()
     return data
 
 
 def _lazily(make: Callable[[str], Callable[..., Any]], name: str) -> Callable[..., Any]:
-    """The converter of a message, which may contain itself."""
+    """Returns a converter for the message ``name`` that is only built when it is first called, because a
+    message may contain itself."""
 
     def convert(*arguments: Any) -> Any:
         return make(name)(*arguments)
@@ -162,7 +167,7 @@ def _only(name: str, given: dict[str, Any]) -> Any:
 
 
 def position_of(text: str) -> Position | None:
-    """Raises BadPosition."""
+    """Parses a watch position. Returns None if ``text`` is empty or ``CREATION``. Raises BadPosition."""
     return None if text in ("", CREATION) else Position.parse(text)
 
 
@@ -177,7 +182,8 @@ def _level(
 
 
 def _key(data: bytes) -> Any:
-    if data[0:1] == b"\xd8" and data.startswith(_UNREADABLE):  # So that a program can remove such an entry.
+    # Lets a program remove an entry with an undecodable key.
+    if data[0:1] == b"\xd8" and data.startswith(_UNREADABLE):
         return Unreadable("the key", data[len(_UNREADABLE) + 4 :], "")
     key = decode_foreign(data)
     if type(key) not in (str, bytes, int):  # None would mean "no limit" to a range.
@@ -202,7 +208,7 @@ _SCALAR_READERS: Final[dict[str, Read]] = {
 
 
 def field_writer(field: Field) -> Write:
-    """Returns a function that converts an object to what ``protobuf`` takes for the field."""
+    """Returns a function that converts an object to the value that ``protobuf`` expects for ``field``."""
     one = _SCALAR_WRITERS.get(field.type) or _lazily(_message_writer, field.type)
     if field.label == "one":
         return one
@@ -238,7 +244,8 @@ def _of_union(message: Message, it: object) -> dict[str, Any]:
 
 
 def _of_event(message: Message, event: Any) -> dict[str, Any]:
-    """Python's events have None both for null and for no value. Only their kind can tell."""
+    """Returns the message fields for a watch event. A Python event has None both for a null value and for no
+    value, so its kind decides whether the value is included."""
     found = {"kind": event.kind, "revision": event.revision, "partition": event.partition, "key": event.key}
     if event.value is not None or event.kind in ("put", "listed", "inserted"):
         found["range" if event.kind == "range_removed" else "value"] = event.value

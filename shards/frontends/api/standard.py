@@ -1,5 +1,5 @@
-"""gRPC's own services: health checks and reflection. They tell nothing of the data, so anybody may call
-them."""
+"""The standard gRPC services: health checks and reflection. They reveal no stored data, so they need no
+authentication."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ _STATES: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 
 def _message(name: str, /, **fields: tuple[int, str]) -> dict[str, Any]:
-    """Each field has its number and type. ``*`` before a type makes a list."""
+    """Returns the descriptor of a protobuf message, as a dict. Each keyword argument maps a field's name to
+    (number, type). ``*`` before a type makes the field repeated."""
     return {
         "name": name,
         "field": [
@@ -62,7 +63,7 @@ def _pool() -> Any:
             ],
         )
     )
-    # As much of reflection's messages as a service without extensions needs.
+    # Defines only the parts of the reflection messages that a service without extensions needs.
     pool.Add(
         file(
             name="reflection",
@@ -137,7 +138,7 @@ def _encoded(file: Any) -> bytes:
 def _reflected(request: Any) -> dict[str, Any]:
     if request.HasField("services"):
         return {"names": {"names": [{"name": name} for name in _services()]}}
-    service = str(request.symbol).rpartition(".")[0]  # The pool finds no methods.
+    service = str(request.symbol).rpartition(".")[0]  # The pool cannot look up a method, only its service.
     try:
         file = (
             _pool().FindFileByName(request.file)
@@ -157,12 +158,13 @@ async def _reflect(exchange: Exchange) -> None:
 
 
 def unary(trouble: Callable[[], str]) -> dict[bytes, Unary]:
-    """The methods with one answer. ``trouble`` says why the service cannot serve."""
+    """Returns the handlers of the standard unary methods, by path. ``trouble`` returns why the service cannot
+    serve, or an empty string if it can."""
     return {b"/grpc.health.v1.Health/Check": partial(_check, trouble)}
 
 
 def streaming(trouble: Callable[[], str]) -> dict[bytes, Streaming]:
-    """The methods with streams."""
+    """Returns the handlers of the standard streaming methods, by path."""
     return {
         b"/grpc.health.v1.Health/Watch": partial(_watch, trouble),
         b"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": _reflect,

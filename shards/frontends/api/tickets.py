@@ -1,7 +1,7 @@
 """Tickets, from which another node rebuilds a program's grants when it takes the session over.
 
-A ticket is the program's input, and proves nothing. It only says which grant is meant. The grant counts if
-its group lists it for this session (``router/session/delivery/takeover.py``).
+A ticket is untrusted input from the program, and proves nothing. It only identifies a grant. The grant is
+valid if its group lists it for this session (``router/session/delivery/takeover.py``).
 """
 
 from __future__ import annotations
@@ -45,11 +45,13 @@ _BY_TOKEN: Final[dict[str, Callable[..., Held]]] = {
     "Permit": lambda port, ref, token, lease: Permit(port, ref, token, lease, count=0),
     "Term": lambda port, ref, token, lease: Term(port, ref, token, lease, id=0),
 }
-"""The grants that need only their token. The program already has their other fields."""
+"""Constructors for the kinds of grants that can be rebuilt from their token alone. The program already has
+their other fields."""
 
 
 class _Part(msgspec.Struct, array_like=True):
-    """A grant of one primitive. Nodes of later releases read it, so only add fields at the end."""
+    """The part of a ticket that identifies a grant of one primitive. Nodes of later releases read it, so only
+    add fields at the end."""
 
     namespace: str
     name: str
@@ -58,9 +60,9 @@ class _Part(msgspec.Struct, array_like=True):
     spread: Annotated[int, msgspec.Meta(ge=0, le=PARTITIONS_MAX)]
     token: _Number
     key: bytes = b""
-    """Of a map's lock."""
+    """The locked key, if the grant is a lock on a map's key."""
     id: Any = None
-    """Of a task or a member."""
+    """The id of the task or the group member, if the grant is one of these."""
 
     @property
     def resolved(self) -> Resolved:
@@ -112,28 +114,30 @@ class _Claim(NamedTuple):
 
 
 class Rebuilt(NamedTuple):
-    """The outcome of a claim."""
+    """The result of rebuilding a grant that a program claimed after its session moved to this node."""
 
     number: int
     held: Held | None
     is_whole: bool
-    """False if the grant is lost. For several locks, ``held`` then has those that remain."""
+    """False if the grant is lost, wholly or in part. For a grant of several locks, ``held`` then has the
+    locks that remain."""
 
 
 class Claims:
     """The grants that a program has brought along from its previous node."""
 
     def __init__(self, messages: Iterable[Any]) -> None:
-        """Takes messages of the type ``Claim``. Raises ValueError."""
+        """Parses the program's ``Claim`` messages. Raises ValueError if a ticket is invalid."""
         self._claims = [
             _Claim(one.held, _read_ticket(one.held, one.ticket), one.is_receiving) for one in messages
         ]
         self.keys: Final = {one.ticket.key_of(part) for one in self._claims for part in one.ticket.parts}
         self.pending: Final = {one.number: trio.Event() for one in self._claims}
-        """By the grant's number, until its groups have answered."""
+        """For each unconfirmed grant's number, an event that is set once the grant's groups have answered."""
 
     async def settle(self, client: Client, takeover: Takeover, keep: Callable[[list[Rebuilt]], None]) -> None:
-        """Passes the grants to ``keep``, each as soon as its groups have answered."""
+        """Rebuilds each claimed grant as soon as its groups have answered, and passes the results to
+        ``keep``."""
         driver = client.driver
         await _insist(lambda: driver.outcome(driver.core.catalog.map(driver.begin())))
         by_slots: dict[frozenset[int], list[_Claim]] = {}
@@ -146,7 +150,7 @@ class Claims:
             await driver.outcome(driver.core.catalog.probe(driver.begin(), slot))
 
         async def settle_some(slots: frozenset[int], claims: list[_Claim]) -> None:
-            for slot in slots:  # Like any call, a probe waits until its slot is taken over.
+            for slot in slots:  # Like any call, a probe waits until the takeover of its slot is done.
                 await _insist(partial(probe, slot))
             rebuilt = [self._rebuild(client, takeover, claim) for claim in claims]
             for claim in claims:
@@ -174,8 +178,9 @@ class Claims:
 
 
 async def _insist(attempt: Callable[[], Awaitable[object]]) -> None:
-    """Repeats a call until it succeeds. If a claim were given up before its group has answered, that answer
-    would release the grant while the previous node's promise still holds."""
+    """Repeats a call until it succeeds. A claim must not be abandoned before its group has answered. That
+    answer would then release the grant, while the program still relies on the validity that the previous node
+    promised."""
     while True:
         try:
             await attempt()
@@ -191,7 +196,7 @@ def _rebuild_part(client: Client, takeover: Takeover, ticket: _Ticket, part: _Pa
         return None
     found = part.resolved
     ref = Reference(part.namespace, part.name, adopted.type, part.spread, None).fixed(found)
-    # A wrong number of partitions would lead to the lease of another slot.
+    # Reject a ticket with a wrong number of partitions, which would select the lease of another slot.
     if client.driver.core.slot_lease(client._locate(found, part.key)[0]) is not adopted.lease:
         return None
     lease = client.lease(ref, key=part.key)

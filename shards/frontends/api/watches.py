@@ -1,8 +1,8 @@
 """Sends the events of a watch as fast as the program reads them, each with a position to continue from.
 
-One change of an etcd key space can be many events, between which Python has no position. ``POSITION+N`` then
-stands for N events after that position. A primitive that does not exist has no position either. ``CREATION``
-then stands for the moment before its first event.
+One change of an etcd key space can be many events, between which the Python client has no position.
+``POSITION+N`` then stands for N events after that position. A primitive that does not exist has no position
+either. ``CREATION`` then stands for the moment before its first event.
 
 An open watch buffers some MiB while its program does not read, and a connection may have thousands. So only a
 few stalled watches stay open. The others close, and continue at their position when the program reads again.
@@ -23,19 +23,21 @@ from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange, Pace
 
 STALLED_MAX: Final = 16
-"""So many watches of a service may stay open for as long as their programs do not read."""
+"""The maximum number of a service's watches that may stay open indefinitely while their programs do not
+read."""
 STALL_S: Final = 0.05
-"""The others stay open for this long."""
+"""The seconds that a stalled watch stays open when ``STALLED_MAX`` other watches are already stalled."""
 
 
 class Stalls:
-    """The watches of one service that wait for their programs."""
+    """Counts and limits the watches of one service that are waiting for their programs to read."""
 
     def __init__(self) -> None:
         self._count = 0
 
     async def wait_for_reader(self, exchange: Exchange) -> bool:
-        """Waits until the client has read what was sent. False: the watch must free its buffer first."""
+        """Waits until the client has read the events sent so far, and returns True. Returns False after a
+        short wait if too many watches are stalled; the watch must then close to free its buffer."""
         if self._count >= STALLED_MAX:
             with trio.move_on_after(STALL_S) as limit:
                 await exchange.drained()
@@ -49,16 +51,18 @@ class Stalls:
 
 
 async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
-    """Serves a watch until it fails. One that has overflowed or stalled continues at its position."""
+    """Serves a watch until it fails. If the watch overflows or stalls, it is reopened at its last
+    position."""
     handle, options = invoker.open(await session.watcher(), request), invoker.arguments(request)
-    wants_progress = options.pop("progress", False)  # Without it, the position of a quiet watch would age.
+    wants_progress = options.pop("progress", False)  # Progress events keep a quiet watch's position current.
     text, _, number = options.pop("position", "").partition("+")
     if number and not (text and number.isdecimal()):
         raise BadPosition("this text is not a position: start without a position")
     position, sent = position_of(text), int(number or 0)
     is_missing = text == CREATION
     pace, has_begun = Pace(), False
-    # The second client may begin at a replica that lacks what the session has already seen.
+    # The session's watch client may start at a replica that lags behind what its main client has already
+    # seen.
     is_from_now = not text and not options.get("initial") and "revision" not in options
     known = await invoker.owner(session, request).position() if is_from_now else None
 
@@ -70,7 +74,7 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
         try:
             async with handle.watch(**options, position=position, progress=True) as events:
                 if is_missing and position is None and (now := events.position) is not None:
-                    position = replace(now, marks=(0,) * now.partitions)  # It was created meanwhile.
+                    position = replace(now, marks=(0,) * now.partitions)  # The primitive now exists.
                     continue
                 position, seen = position or events.position, 0
                 if known and position and _lags(position, known):
@@ -84,30 +88,31 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
                 async for event in events:
                     is_missing = may_create
                     if position is not None and exchange.unsent_bytes > UNREAD_BYTES_MAX:
-                        break  # Other streams congest the connection. The event comes again.
+                        break  # The connection is congested. Reopening repeats this event.
                     is_change = event.kind != "progress"
                     seen += is_change
                     if sent and seen <= sent:
                         continue
                     if (now := events.position) is not None:
                         position, seen = now, 0
-                    sent = seen if position or is_missing else 0  # A listing has nothing to count from.
+                    sent = seen if position or is_missing else 0  # A listing has no position to count from.
                     send(event if is_change or wants_progress else None)
                     await pace.keep(exchange)
-                    if position is None:  # A listing cannot continue.
+                    if position is None:  # A listing cannot be resumed, so the watch stays open.
                         await exchange.drained()
                     elif not await stalls.wait_for_reader(exchange):
                         break
         except BadPosition as error:
             if not has_begun:
                 raise
-            # The position is the watch's own, not the program's, so the history that it followed is gone.
+            # The watch reached this position itself; the program did not supply it. So the position was
+            # valid, and its history has since been dropped.
             raise Compacted(f"the watch cannot continue: {error}") from error
         except (WatchOverflow, Unavailable) as error:
             if not (position or is_missing) or type(error) not in (WatchOverflow, Unavailable):
                 raise
         options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
-        event = events = None  # They may be large, and the wait long.
+        event = events = None  # Free them: they may be large, and the wait may be long.
         await exchange.drained()
 
 

@@ -1,4 +1,5 @@
-"""Counts what etcd's clients keep open at one address of a node, and refuses more than its limits permit."""
+"""Counts the watches and waiting calls of etcd clients at one address of a node, and enforces the limits on
+them."""
 
 from __future__ import annotations
 
@@ -13,35 +14,38 @@ from quorate.shards.replica.system import quotas
 from quorate.shards.replica.system.quotas import Kind
 
 WATCHES_MAX: Final = 500_000
-"""Watches, and observers of elections."""
+"""The maximum number of watches, including observers of elections."""
 WAITING_MAX: Final = 100_000
-"""Calls that wait for a lock or a leadership."""
+"""The maximum number of calls that wait for a lock or a leadership."""
 KEY_BYTES: Final = 1024
-"""For these limits, a watch or a call counts once more for each so many bytes of its keys."""
+"""Toward ``WATCHES_MAX`` and ``WAITING_MAX``, a watch or a call counts one extra time for every ``KEY_BYTES``
+bytes of its keys."""
 CALLER: Final[ContextVar[Caller]] = ContextVar("caller", default=UNKNOWN_CALLER)
-"""The caller that the present task serves, for the audit log."""
+"""The caller that the current task serves, for the audit log."""
 
 
 class ClientUsage:
-    """The watches, waiting calls and backlogs of all clients at one address."""
+    """Counts the watches, waiting calls and buffered events of all etcd clients at one address."""
 
     def __init__(
         self, namespace: str, settings: Callable[[], Mapping[str, Any]], audit: Audit | None = None
     ) -> None:
-        """``settings`` returns those of the cluster, which have its quotas."""
+        """``settings`` returns the cluster's settings, which include its quotas."""
         self._namespace: Final = namespace
         self._settings: Final = settings
         self._audit: Final = audit or NoAudit()
         self._seen: Mapping[str, Any] | None = None
         self._reached: dict[str, str] = {}
-        """The refusal for each kind of quota that the namespace has reached, by the settings ``_seen``."""
+        """The refusal message for each kind of quota that the namespace has reached, computed from the
+        settings in ``_seen``."""
         self.watches = self.waiting = 0
         self._watches_weight = self._waiting_weight = 0
         self.backlog_bytes = 0
-        """The changes that wait for slow clients."""
+        """The total size of the events that are buffered for slow clients."""
 
     def add_watch(self, key_bytes: int, *, is_resumed: bool = False) -> None:
-        """Counts a watch. Raises Failure. A quota refuses no watch that a client may be resuming."""
+        """Counts a new watch. Raises Failure if a limit or a quota is reached. Quotas do not apply to a watch
+        that a client may be resuming."""
         weight = _weight(key_bytes)
         if self._watches_weight + weight > WATCHES_MAX:
             raise refusal(TOO_MANY_REQUESTS)
@@ -51,13 +55,14 @@ class ClientUsage:
         self._watches_weight += weight
 
     def remove_watch(self, key_bytes: int) -> None:
-        """Counts a watch no more."""
+        """Stops counting a watch that has ended."""
         self.watches -= 1
         self._watches_weight -= _weight(key_bytes)
 
     @contextmanager
     def waiter(self, key_bytes: int) -> Iterator[None]:
-        """Counts a waiting call for a block. Raises Failure."""
+        """Counts a waiting call for the duration of a ``with`` block. Raises Failure if a limit or a quota is
+        reached."""
         weight = _weight(key_bytes)
         if self._waiting_weight + weight > WAITING_MAX:
             raise refusal(TOO_MANY_REQUESTS)

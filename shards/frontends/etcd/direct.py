@@ -1,7 +1,7 @@
 """Answers the most frequent calls, ``Put`` and ``Range``, without a task for each.
 
-A request becomes a call of the caller's client, whose outcome comes back to a function here. The messages are
-read and written by hand. Whatever is not as usual is left to the tasks, see
+A request becomes a call of the caller's client, whose outcome is passed to a callback in this module. The
+messages are parsed and encoded by hand. Any unusual request is handed to a task, see
 :mod:`quorate.shards.frontends.etcd.services.keys`.
 """
 
@@ -37,14 +37,15 @@ if TYPE_CHECKING:
 PUT: Final = b"/etcdserverpb.KV/Put"
 RANGE: Final = b"/etcdserverpb.KV/Range"
 _ENTRY: Final = struct.Struct(HEAD.format + "I")
-"""The numbers of an entry, and the length of its key."""
+"""The header of a stored entry: mod revision, create revision, version, lease, and the length of the key."""
 
 
 # --- Messages ---------------------------------------------------------------------------------------------
 
 
 def read_put(message: bytes) -> bytes | None:
-    """The transaction for a ``PutRequest`` that has only a key, a value and a lease; else None."""
+    """Converts a ``PutRequest`` to an encoded transaction. Returns None unless the request has only a key, a
+    value and a lease."""
     key = value = b""
     lease, at, end = 0, 0, len(message)
     while at < end:
@@ -69,8 +70,8 @@ _FLAGS: Final = {0x40: EtcdFlag.KEYS_ONLY, 0x48: EtcdFlag.COUNT_ONLY}
 
 
 def read_range(message: bytes) -> tuple[bytes, bool] | None:
-    """The range for a ``RangeRequest`` without limit, order and filters, and whether its answer may be a
-    little old; else None."""
+    """Converts a ``RangeRequest`` to an encoded range query, and also returns whether a stale (serializable)
+    read is allowed. Returns None if the request has a limit, a sort order or a filter, or has no key."""
     key = range_end = b""
     revision = flags = at = 0
     is_local = False
@@ -98,7 +99,8 @@ def read_range(message: bytes) -> tuple[bytes, bool] | None:
 
 
 def entries_of(page: bytes, at: int) -> list[bytes]:
-    """The entries in a page from ``at`` on, as ``RangeResponse`` has them."""
+    """Encodes the entries in ``page``, starting at ``at``, as the ``kvs`` fields of a ``RangeResponse``.
+    Returns the pieces to concatenate."""
     parts: list[bytes] = []
     end = len(page)
     while at < end:
@@ -130,7 +132,7 @@ def entries_of(page: bytes, at: int) -> list[bytes]:
 
 
 class _DirectCall:
-    """A call under way."""
+    """A ``Put`` or ``Range`` call in progress that is served by callbacks instead of a task."""
 
     __slots__ = ("asked", "begun_ms", "call", "calls", "link", "message")
 
@@ -143,16 +145,16 @@ class _DirectCall:
         self.asked: Asked | None = None
 
     def answered(self, asked: Asked) -> None:
-        """The cluster has answered."""
+        """Passes the cluster's answer on to the etcd client."""
         self.calls.answered(self, asked)
 
     def cancel(self) -> None:
-        """The client does not want an answer any more."""
+        """Cancels the call, because the etcd client no longer wants an answer."""
         self.calls.give_up(self)
 
 
 class DirectCalls:
-    """The direct calls of one caller."""
+    """Serves one caller's ``Put`` and ``Range`` calls with callbacks, without a task for each call."""
 
     __slots__ = ("_core", "_driver", "_explain", "_headers", "_leave", "_ref", "_soon", "_under_way", "begun")
 
@@ -165,8 +167,9 @@ class DirectCalls:
         explain: Callable[[Any], Failure],
         leave: Callable[[Link, Call, bytes, bool], object],
     ) -> None:
-        """``driver`` is that of the caller's client, and ``ref`` the key space. ``soon`` is ``Loop.soon``.
-        ``explain`` tells what an error is to a client of etcd, and ``leave`` leaves a call to a task."""
+        """``driver`` is the driver of the caller's client, and ``ref`` refers to the key space. ``soon`` is
+        ``Loop.soon``. ``explain`` converts an error to the failure that an etcd client expects. ``leave``
+        hands a call over to a task."""
         self._driver: Final = driver
         self._core: Final[SessionCore] = driver.core
         self._ref: Final = ref
@@ -175,12 +178,12 @@ class DirectCalls:
         self._explain: Final = explain
         self._leave: Final = leave
         self._under_way: Final[dict[_DirectCall, None]] = {}
-        """In the order in which they began."""
+        """The calls in progress, in the order in which they began."""
         self.begun = 0
-        """How many calls there were."""
+        """The total number of calls started so far."""
 
     def put(self, link: Link, call: Call, message: bytes) -> bool:
-        """Begins a ``Put``. Returns False if only a task can do it."""
+        """Starts a ``Put``. Returns False if the request must be handled by a task instead."""
         try:
             body = read_put(message)
         except Malformed:
@@ -190,13 +193,13 @@ class DirectCalls:
         now_ms = self._driver.begin()
         try:
             asked = self._core.command(now_ms, self._ref, Op.TRANSACT, [], body)
-        except (Overloaded, TooLarge):  # A task waits for its turn, or refuses it.
+        except (Overloaded, TooLarge):  # Fall back to a task, which can wait for room or refuse the request.
             return False
         self._follow(_DirectCall(self, link, call, message, now_ms), asked)
         return True
 
     def range(self, link: Link, call: Call, message: bytes) -> bool:
-        """Begins a ``Range``. Returns False if only a task can do it."""
+        """Starts a ``Range``. Returns False if the request must be handled by a task instead."""
         try:
             found = read_range(message)
         except Malformed:
@@ -227,18 +230,19 @@ class DirectCalls:
             self._driver.give_up(asked)
 
     def _end_call(self, begun: _DirectCall) -> bool:
-        """Forgets a call. Returns False if it has ended before."""
-        # Both hold functions of the call. So many cycles would keep the garbage collector busy.
+        """Stops tracking a call. Returns False if the call had already ended."""
+        # Both attributes refer to methods of this call. Break these reference cycles, or they would keep the
+        # garbage collector busy.
         begun.asked = begun.call.cancel = None
         return self._under_way.pop(begun, 0) is None
 
     @property
     def is_busy(self) -> bool:
-        """Whether a call is under way."""
+        """Whether any call is in progress."""
         return bool(self._under_way)
 
     def end_late(self, begun_by_ms: int, error: Exception) -> None:
-        """Ends the calls that began by then."""
+        """Fails with ``error`` all calls that began at or before ``begun_by_ms``."""
         failure = self._explain(error)
         for begun in list(self._under_way):
             if begun.begun_ms > begun_by_ms:
@@ -250,7 +254,7 @@ class DirectCalls:
     # --- Answers ------------------------------------------------------------------------------------------
 
     def answered(self, begun: _DirectCall, asked: Asked) -> None:
-        """Answers a call by what the cluster has answered."""
+        """Handles the cluster's answer to a call, and replies to the etcd client."""
         self._end_call(begun)
         link, call = begun.link, begun.call
         try:

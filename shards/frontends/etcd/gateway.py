@@ -70,20 +70,22 @@ from quorate.shards.runtime.process.faults import Contained, keep_running
 from quorate.shards.runtime.process.listeners import Listeners
 
 IDLE_S: Final = 60.0
-"""A caller's client is closed when nothing has used it for so long."""
+"""A caller's client is closed after it has been unused for this many seconds."""
 CALLERS_MAX: Final = 10_000
-"""Callers with a client at a time. Those with the same address, user and token count as one."""
+"""The maximum number of callers that have an open client at once. Callers with the same address, user and
+token count as one."""
 SPARE_DIVISOR: Final = 10
-"""Callers leave one in this many of the permitted connections to other clients."""
+"""One in this many of the node's permitted connections is kept free for clients other than etcd callers."""
 NEARLY_FULL: Final = 0.9
-"""Above this share of the limit on callers, a client is closed once its last call must have ended."""
+"""When this share of the limit on callers is in use, idle clients are closed early: as soon as their last
+call must have timed out."""
 CREATE_S: Final = 1.0
-"""The pause before the key space is asked for again, if the cluster has refused it."""
+"""The seconds to wait before retrying to create the key space, after an attempt has failed."""
 LATE_S: Final = 1.0
 """How often the gateway checks for direct calls that have timed out, and for idle clients."""
 
 Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
-"""Returns the fields of its answer, or the encoded answer."""
+"""The handler of a unary etcd method. It returns the fields of the response, or the encoded response."""
 
 
 def _weigh(path: bytes, message: bytes) -> tuple[int, bool]:
@@ -119,25 +121,26 @@ class _Session:
         self.queues: Final = Queues(space, lines, random)
         self.renewals: Final = Renewals()
         self.uses = 0
-        """Calls under way."""
+        """The number of calls in progress that run in a task."""
         self.used_s = trio.current_time()
         self.ended: Final = trio.Event()
         self._begun = 0
 
     @property
     def is_used(self) -> bool:
-        """Whether a call is under way, with a task or direct."""
+        """Whether any call is in progress, either in a task or on the direct path without a task."""
         return self.uses > 0 or self.direct.is_busy
 
     def idle_s(self, now_s: float) -> float:
-        """For how long nothing has used it. Direct calls count when this is asked."""
+        """Returns the seconds since the session was last used. Direct calls (those without a task) made since
+        the last check count as a use at ``now_s``."""
         if self.uses or self.direct.begun != self._begun:
             self.used_s, self._begun = now_s, self.direct.begun
         return now_s - self.used_s
 
 
 class Gateway:
-    """One address."""
+    """Serves the etcd API for one namespace at one listening address of the node."""
 
     def __init__(
         self,
@@ -153,8 +156,8 @@ class Gateway:
         soon: Soon,
         settings: EtcdSettings,
     ) -> None:
-        """``connect`` opens a connection to the node inside this process, for a caller. The node has
-        ``address`` for its own clients. ``soon`` is that of the node's ``Loop``."""
+        """``connect`` opens a connection to the node inside this process, for a caller. ``address`` is the
+        node's address for native clients. ``soon`` is the method ``soon`` of the node's ``Loop``."""
         gate, limits = door.gate, door.limits
         self._node: Final = node
         self._address: Final = address
@@ -169,7 +172,8 @@ class Gateway:
         self._alarms: Final = Alarms(node.engine, self._view)
         self._cluster: Final = Cluster(node, namespace, self._view, self._alarms)
         self._snapshots: Final = Snapshots(settings.stream_backup)
-        # Their clients count as connections of the node's own port, which must keep room for others.
+        # Each caller's client counts as a connection to the node's native port, which must keep room for
+        # other clients.
         self._callers_max: Final = min(CALLERS_MAX, limits.all - limits.all // SPARE_DIVISOR)
         self._shares: Final = SessionShares(self._callers_max, limits)
         self._sessions: Final[dict[Caller, _Session]] = {}
@@ -182,10 +186,10 @@ class Gateway:
         self._feed: Feed | None = None
         self._lines: Lines | None = None
         self._own: KeySpace | None = None
-        """The key space, with the rights of the node itself."""
+        """The key space, accessed with the node's own rights rather than a caller's."""
         self._ready: Final = trio.Event()
         self._lack = ""
-        """Why the cluster refuses to create the key space."""
+        """Why the cluster refuses to create the key space; empty if it has not refused."""
         self._probes: Final = Probes(
             self._view,
             self._cluster,
@@ -228,14 +232,15 @@ class Gateway:
                 self._feed = Feed(self._own, self._source, self._usage, lambda: self._view.leader() != 0)
                 self._lines = Lines(self._feed)
             self._feed.space = self._own
-            await self._ask()  # Otherwise the first answers of a node without a replica have too low a term.
+            await self._ask()  # Learn the term, or a node without a replica would report too low a one.
             self._ready.set()
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(keep_running, "compacting etcd's keys", self._compact, self._own)
                 await self._feed.run()
 
     async def _ask(self) -> bool:
-        """Asks the key space's leader if the node has no replica. Returns whether it did."""
+        """Queries the key space's leader for its state, if this node has no replica of the key space. Returns
+        whether it sent the query."""
         if self._own is None or self._view.driver is not None:
             return False
         await self._view.ask(self._own)
@@ -249,12 +254,13 @@ class Gateway:
             await compact_regularly(space, policy, view.known, lambda: view.leader() == view.headers.member)
 
     async def _create(self, space: KeySpace) -> None:
-        """Creates the key space, as soon as the cluster permits it: one that is being upgraded does not."""
-        while not self._view.resolve(space.ref):  # A node that has it needs no leader to begin.
+        """Creates the key space, retrying until the cluster permits it. A cluster refuses while it is being
+        upgraded."""
+        while not self._view.resolve(space.ref):  # If the key space is known locally, no leader is needed.
             try:
                 await space.create()
             except (Unavailable, OutcomeUnknown, SessionLost):
-                self._lack = ""  # An outage is no refusal: streams wait for its end.
+                self._lack = ""  # An outage is not a refusal, so streams keep waiting.
             except QuorateError as error:
                 if str(error) != self._lack:
                     self._lack = str(error)
@@ -271,11 +277,12 @@ class Gateway:
         return ApiCounts(self.port.door, refused, watches=self._usage.watches)
 
     def alarms(self) -> list[str]:
-        """The names of the alarms that are raised in the key space."""
+        """Returns the names of the alarms that are raised in the key space."""
         return sorted({alarm.name for alarm in self._alarms.raised()})
 
     def quota_use(self) -> tuple[PrimitiveId, int, int] | None:
-        """The key space, with the watches and the waiting calls that the engine does not count."""
+        """Returns the key space's id, and the numbers of watches and waiting calls that count toward its
+        quotas but that the engine cannot see. Returns None until the key space is ready."""
         feed, usage, key_space = self._feed, self._usage, self._source.primitive
         if feed is None or key_space is None:
             return None
@@ -289,7 +296,7 @@ class Gateway:
             raise ConnectionRefusedError("other nodes are reached through this one")
         session = self._sessions.get(caller)
         if not (self._logins.may_read(caller) or (session is not None and session.is_used)):
-            self._end(caller)  # It would dial again and again, and the audit log would have each refusal.
+            self._end(caller)  # Otherwise the client would keep redialing, and flood the audit log.
             raise ConnectionRefusedError("the caller may not read any more")
         return self._connect(caller)
 
@@ -302,13 +309,13 @@ class Gateway:
     async def _session(
         self, peer: Peer, *, is_stream: bool = False, waits: bool = False
     ) -> AsyncIterator[_Session]:
-        """The caller's session, for the length of a call. A stream ends when the caller may not read any
-        more. A call that ``waits`` for a lock ends when it may not write."""
+        """Yields the caller's session for the duration of a call. A stream is ended when the caller loses the
+        right to read. A call that ``waits`` for a lock is ended when the caller loses the right to write."""
         logins = self._logins
         caller = await logins.caller(peer, logins.reading, is_stream=is_stream)
         if not self._ready.is_set():
             await self._until_ready(is_stream=is_stream)
-            # The node may not have known the users before.
+            # Authenticate again: the node may not have known the users before it was ready.
             caller = await logins.caller(peer, logins.reading, is_stream=is_stream)
         CALLER.set(caller)
         session = self._sessions.get(caller)
@@ -326,7 +333,8 @@ class Gateway:
             session.used_s = trio.current_time()
 
     async def _until_ready(self, *, is_stream: bool) -> None:
-        """Waits until the key space exists. A stream outlasts any outage."""
+        """Waits until the key space exists. Raises Failure if the cluster refuses to create it, or after a
+        timeout; streams have no timeout."""
         with trio.move_on_after(math.inf if is_stream else REQUEST_S):
             while not self._ready.is_set() and not self._lack:
                 with trio.move_on_after(CREATE_S):
@@ -337,7 +345,7 @@ class Gateway:
     async def _open(self, caller: Caller) -> _Session:
         await self._until_ready(is_stream=False)
         session = self._sessions.get(caller)
-        if session is not None:  # Another call has opened it meanwhile.
+        if session is not None:  # Another call has opened the session meanwhile.
             return session
         opened = self._opening.get(caller)
         if opened is None and self._nursery is not None:
@@ -369,7 +377,8 @@ class Gateway:
             opened.set()
 
     async def _offer(self, caller: Caller, session: _Session, opened: trio.Event) -> None:
-        """Lets the caller's calls use the session until it is idle."""
+        """Makes the session available to the caller's calls, and runs its lease renewals until the session
+        ends."""
         self._sessions[caller] = session
         del self._opening[caller]
         opened.set()
@@ -399,7 +408,8 @@ class Gateway:
 
     @asynccontextmanager
     async def _second_space(self, caller: Caller) -> AsyncIterator[KeySpace]:
-        """The key space through another client of the caller, whose commands have a queue of their own."""
+        """Yields the key space through a second client of the caller, so that lease renewals do not queue
+        behind the caller's other commands."""
         name = f"etcd client at {caller.address}, renewing leases"
         async with attach([self._address], partial(self._dial, caller), name=name) as client:
             client.driver.soon = self._soon
@@ -421,7 +431,8 @@ class Gateway:
     # --- Direct calls ---------------------------------------------------------------------------------
 
     def _direct(self, method: Callable[[DirectCalls, Link, Call, bytes], bool]) -> Direct:
-        """Wraps a direct method, so that a task takes the calls that the method cannot begin."""
+        """Wraps a method of ``DirectCalls``, which serves calls without a task. Calls that the method cannot
+        start are handed to a task."""
 
         def begin(link: Link, call: Call, message: bytes) -> None:
             peer = link.peer(call)
@@ -437,7 +448,7 @@ class Gateway:
         return begin
 
     async def _end_late(self) -> None:
-        """Ends direct calls that take too long, and idle clients."""
+        """Periodically fails the direct calls that have timed out, and closes idle clients."""
         while True:
             await trio.sleep(LATE_S)
             for session in self._sessions.values():
@@ -479,7 +490,9 @@ class Gateway:
         return found
 
     def _served(self, name: str, method: Method, *, waits: bool = False) -> Unary:
-        """``waits``: the call may wait for long, so it ends when its caller may not write any more."""
+        """Returns the gRPC handler that decodes a request, runs ``method`` in the caller's session, and
+        encodes the response. ``waits`` says that the call may block for long; it is then ended if its caller
+        loses the right to write."""
         stem = "Compaction" if name == "Compact" else name  # All other messages are named after the method.
         asked, told = f"{stem}Request", f"{stem}Response"
 
@@ -513,7 +526,8 @@ class Gateway:
             await session.queues.observe(exchange)
 
     async def _snapshot(self, exchange: Exchange) -> None:
-        """``Snapshot``: it has everything of the cluster, so only administrators of the cluster get it."""
+        """Serves ``Snapshot``. The snapshot contains all data of the cluster, so only cluster administrators
+        may get it."""
         await self._logins.caller(exchange.peer, BACKUP)
         await self._until_ready(is_stream=False)
         caller = await self._logins.caller(exchange.peer, BACKUP)
@@ -524,18 +538,18 @@ class Gateway:
             )
 
     async def _alarm(self, peer: Peer, data: bytes) -> bytes:
-        """``Alarm``: only administrators of the key space raise and disarm them."""
+        """Serves ``Alarm``. Only administrators of the key space may raise or disarm alarms."""
         request = request_of("AlarmRequest", data)
         async with self._session(peer) as session:
             if request.action == GET:
                 return encode("AlarmResponse", await self._alarms.listed(session.space, request))
             operation = "alarm-raise" if request.action == ACTIVATE else "alarm-disarm"
             need = self._logins.reading._replace(operation=operation, right=Right.ADMIN)
-            await self._logins.caller(peer, need)  # Some requests send the engine no command to check.
+            await self._logins.caller(peer, need)  # Check here: some requests never reach the engine's check.
             return encode("AlarmResponse", await self._alarms.change(session.space, request))
 
     async def _members(self, peer: Peer, data: bytes) -> bytes:
-        """``MemberList``: needs no other node, unless the caller asks for a linearizable answer."""
+        """Serves ``MemberList`` from this node alone, unless the caller asks for a linearizable answer."""
         if request_of("MemberListRequest", data).linearizable:
             async with self._session(peer) as session:
                 header = session.space.header((await session.space.state()).revision)
@@ -546,13 +560,14 @@ class Gateway:
         return encode("MemberListResponse", {"header": header, "members": list(members)})
 
     async def _status(self, peer: Peer, data: bytes) -> bytes:
-        """``Status``: needs no other node."""
+        """Serves ``Status`` from this node alone, without contacting other nodes."""
         await self._logins.caller(peer, self._logins.reading, is_local=True)
         header = self._header(self._view.revision())
         return encode("StatusResponse", {"header": header, **self._cluster.status()})
 
     async def _authenticate(self, peer: Peer, data: bytes) -> bytes:
-        """``Authenticate``: the password is a token of the user, which then identifies each call."""
+        """Serves ``Authenticate``. The password must be one of the user's tokens, and is returned as the
+        token for later calls."""
         request = request_of("AuthenticateRequest", data)
         if self._node.engine.cluster is None:  # The node does not know yet whether access control is on.
             await self._until_ready(is_stream=False)
@@ -561,13 +576,15 @@ class Gateway:
         return encode("AuthenticateResponse", {"header": header, "token": request.password})
 
     async def _tell_auth(self, peer: Peer, data: bytes) -> bytes:
-        """``AuthStatus``: answers any caller, and so does not tell the revision."""
+        """Serves ``AuthStatus``. It answers even unauthenticated callers, so it does not reveal the
+        revision."""
         await self._until_ready(is_stream=False)
         answer = {"header": self._header(0), "enabled": self._logins.are_needed(peer), "authRevision": 1}
         return encode("AuthStatusResponse", answer)
 
     def _header(self, revision: int) -> bytes:
-        """The header of an answer from this node alone. Raises Failure before the cluster has formed."""
+        """Returns an encoded response header, built from this node's own knowledge. Raises Failure before the
+        cluster has formed."""
         if self._node.engine.shard_map is None:
             raise no_leader()
         return self._view.headers.encode(revision)

@@ -21,41 +21,45 @@ from quorate.shards.frontends.grpc.wire.status import Status
 NO_LEADER: Final = "etcdserver: no leader"
 LOOK_S: Final = 0.25
 REFUSE_S: Final = 0.5
-"""New calls are refused when there has been no leader for so long. Until then they wait for one: a healthy
-group has none for a moment whenever its leadership moves."""
+"""New calls are refused once there has been no leader for this many seconds. Until then they wait, because
+even a healthy group is briefly without a leader whenever its leadership moves."""
 END_S: Final = 2.0
-"""Streams end when there has been no leader for so long: two of the longest election timeouts."""
+"""Streams are ended once there has been no leader for this many seconds, which is twice the longest election
+timeout."""
 _PAUSE_S: Final = 0.02
 
 
 class Group(Protocol):
-    """The group of a key space."""
+    """What this node knows about the Raft group that stores a key space."""
 
     def leader(self) -> int:
-        """The node that leads it; 0 if there is none, as far as this node knows."""
+        """Returns the id of the node that leads the group, or 0 if this node knows no leader."""
 
     def patience(self) -> float:
-        """The factor for timeouts, by the election timeout."""
+        """Returns the factor by which to scale timeouts. It depends on the configured election timeout."""
 
     def outage(self) -> str:
-        """Names the group if it has no leader; otherwise empty."""
+        """Returns an error text that names the group if it has no leader, and otherwise an empty string."""
 
 
 class Leaders:
-    """Follows whether a key space has a leader."""
+    """Monitors whether a key space has a leader, and fails the calls that require a leader while it has
+    none."""
 
     def __init__(self, group: Group) -> None:
         self._group: Final = group
         self._streams: Final[set[trio.CancelScope]] = set()
         self._absent_s = 0.0
-        """For how long there has been no leader. A pause of this process does not count."""
+        """The seconds for which there has been no leader. Time during which this process was paused does not
+        count."""
         self._last = 0
         self.changes = 0
-        """How many leaders the node has seen follow one another."""
+        """The number of leader changes that this node has seen."""
 
     async def run(self, ask: Callable[[], Awaitable[bool]]) -> None:
-        """Ends streams, until cancelled. ``ask`` asks other nodes for the leader if this one cannot tell, and
-        returns whether it did."""
+        """Polls for the leader until cancelled, and ends the streams that require a leader if there is none
+        for too long. ``ask`` queries other nodes for the leader if this node cannot tell by itself, and
+        returns whether it sent a query."""
         while True:
             began_s, patience = trio.current_time(), self._group.patience()
             waited_s = min(ASK_S * patience, trio.current_time() - began_s) if await ask() else 0.0
@@ -70,7 +74,7 @@ class Leaders:
             await trio.sleep(LOOK_S)
 
     async def _require(self) -> None:
-        """Raises Failure unless there is a leader."""
+        """Waits briefly for a leader. Raises Failure if there is still none."""
         longest_s = REFUSE_S * self._group.patience()
         until_s = trio.current_time() + longest_s
         while not self._group.leader():
@@ -79,7 +83,8 @@ class Leaders:
             await trio.sleep(_PAUSE_S)
 
     def explained(self, failure: Failure) -> Failure:
-        """The failure of a call, with the group's name if it may be due to the lack of a leader."""
+        """Returns ``failure`` with a trailer that names the leaderless group, if the lack of a leader may
+        have caused it. Otherwise returns it unchanged."""
         may_be_due = failure.trailers is None and failure.text.startswith((TIMED_OUT, NO_LEADER))
         outage = self._group.outage() if may_be_due else ""
         return with_cause(failure, outage) if outage else failure
@@ -95,8 +100,8 @@ class Leaders:
             raise explained from None
 
     def unary(self, method: Unary) -> Unary:
-        """The method, for callers that may require a leader. Once a call has begun, it goes on: a change may
-        still take effect."""
+        """Wraps a unary method so that, while there is no leader, it refuses callers that require one. A call
+        that has begun is not interrupted, because its change may still take effect."""
 
         async def serve(peer: Peer, data: bytes) -> bytes:
             with self._explaining():
@@ -107,7 +112,8 @@ class Leaders:
         return serve
 
     def streaming(self, method: Streaming) -> Streaming:
-        """The same for streams, which also end when the leader is lost."""
+        """Wraps a streaming method so that, while there is no leader, it refuses callers that require one.
+        Their open streams are also ended when the leader is lost."""
 
         async def serve(exchange: Exchange) -> None:
             with self._explaining():
@@ -128,5 +134,5 @@ class Leaders:
 
 
 def no_leader() -> Failure:
-    """The failure for a call that needs a leader."""
+    """Returns etcd's "no leader" failure, for a call that requires a leader while there is none."""
     return Failure(Status.UNAVAILABLE, NO_LEADER)

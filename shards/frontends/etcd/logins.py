@@ -1,8 +1,9 @@
-"""Asks the gate about the callers of the etcd API, and puts its denials into etcd's words.
+"""Authenticates and authorizes the callers of the etcd API through the gate, and translates its denials into
+etcd's errors.
 
 The engine checks each command and query itself. But to a user without any right, a key space looks as if it
-had no keys, where etcd refuses. And the events of all watches come from one watch of the node. So each call
-and stream here needs the right to read.
+had no keys, whereas etcd refuses the call. And the events of all watches come from one watch of the node. So
+each call and stream here needs the right to read.
 
 gRPC clients send their token in the ``token`` or ``authorization`` metadata, with or without ``Bearer`` in
 any letter case. While access control is off, no token is refused, unless it replaces a certificate
@@ -48,40 +49,45 @@ NO_USER: Final = "etcdserver: user name is empty"
 LOG_IN: Final = "etcdserver: access control was switched on: log in and call again"
 BACKUP: Final = Need("backup", Right.ADMIN)
 _PAUSE_S: Final = 0.1
-"""Between two questions to the gate, which answers at once before the cluster has formed."""
+"""The seconds between attempts to authenticate a caller. The pause is needed because the gate fails at once
+before the cluster has formed."""
 _TEXTS: Final = {Cause.ANONYMOUS: NO_USER, Cause.TOKEN: BAD_TOKEN, Cause.NO_NEWS: TIMED_OUT}
 
 
 def translated(denial: Denial) -> Failure:
-    """A denial in the words that etcd's clients compare."""
+    """Converts a denial by the gate to a failure with etcd's exact error text, which etcd clients match
+    on."""
     failure = refusal(_TEXTS.get(denial.cause, PERMISSION_DENIED))
     return with_cause(failure, denial.text) if denial.cause == Cause.NO_NEWS else failure
 
 
 class Logins:
-    """The callers of one address. Its methods raise Failure."""
+    """Authenticates and authorizes the etcd callers at one address. The methods raise Failure when they
+    refuse a caller."""
 
     def __init__(self, gate: Gate, namespace: str) -> None:
         self._gate: Final = gate
         scope = "the key space" + (f" of the namespace {namespace!r}" if namespace else "")
         self.reading: Final = Need("etcd call", Right.READ, Subject(namespace, EtcdMachine.TYPE, NAME), scope)
         self.unauthenticated_calls = 0
-        """Calls that were refused because the gate could not identify their callers."""
+        """The number of calls that were refused because the gate could not identify their callers."""
 
     def are_needed(self, peer: Peer) -> bool:
         """Whether a caller has to log in: access control is on, or its token replaces a certificate."""
         return needs_user(self._gate.access(), peer.caller)
 
     def reader(self, peer: Peer) -> Caller | None:
-        """The caller, if the gate can tell at once that it may read."""
+        """Returns the caller if the gate can confirm, without waiting, that it may read the key space.
+        Otherwise returns None."""
         caller = self._known(peer)
         return caller if caller is not None and self.may_read(caller) else None
 
     def _known(self, peer: Peer, *, is_local: bool = False) -> Caller | None:
         if not is_local and self._gate.is_unsure(peer.caller):
             return None
-        # Clients keep sending the token of a login after access control is off, so then none is refused. A
-        # valid one still counts, so that its calls go on when access control is switched on.
+        # Clients keep sending their login token after access control is switched off, so no token is refused
+        # then. A valid token is still used, so that the client's calls continue when access control is
+        # switched on again.
         is_optional = not self.are_needed(peer)
         if is_optional and not peer.token:
             return peer.caller
@@ -95,8 +101,9 @@ class Logins:
     async def caller(
         self, peer: Peer, need: Need, *, is_stream: bool = False, is_local: bool = False
     ) -> Caller:
-        """The caller, which must have a right. A stream outlasts any outage. ``is_local``: the call needs no
-        other node, so the users that this node knows will do."""
+        """Identifies the caller, checks that it has the right ``need``, and returns it. For a stream, this
+        waits through an outage without a timeout. ``is_local`` says that the call needs no other node, so
+        this node's possibly stale list of users is enough."""
         caller = self._known(peer, is_local=is_local)
         due_s = math.inf if is_stream else trio.current_time() + (0 if is_local else REQUEST_S)
         while caller is None:
@@ -116,7 +123,8 @@ class Logins:
         return caller
 
     async def log_in(self, peer: Peer, name: str, password: str) -> Caller:
-        """The user whose token the password is."""
+        """Checks that ``password`` is a valid token of the user ``name``, and returns the authenticated
+        caller."""
         if not self.are_needed(peer):
             raise refusal(AUTH_NOT_ENABLED)
         found = await self._gate.decide(peer.caller, password, needs_news=False)
@@ -124,7 +132,8 @@ class Logins:
             return found
         if isinstance(found, Denial) and found.cause == Cause.NO_NEWS:
             raise translated(found)
-        # A name that is no user's may be a secret that was typed in the wrong place.
+        # Keep an unknown user name out of the audit log: it may be a secret that was typed in the wrong
+        # place.
         named = peer.caller._replace(user=name) if name in self._gate.access().users else peer.caller
         self._gate.refuse(named, Denial(Cause.TOKEN, AUTH_FAILED))
         self.unauthenticated_calls += 1
@@ -132,7 +141,8 @@ class Logins:
 
     @contextmanager
     def kept(self, caller: Caller, need: Need) -> Iterator[None]:
-        """The block of a stream or a wait. It ends when the caller loses the right."""
+        """A context manager for a stream or a waiting call. It ends the block with Failure when the caller
+        loses the right ``need``."""
         try:
             with self._gate.kept(caller, need):
                 yield
@@ -142,8 +152,9 @@ class Logins:
             raise translated(denied.denial) from None
 
     def explained(self, caller: Caller, failure: Failure) -> Failure:
-        """The failure of a call, with the true reason if the caller is no longer served. The engine only
-        says that the call is not permitted, and clients log in again only if they learn why."""
+        """Returns ``failure``, or the actual reason if it is a permission error and the gate no longer admits
+        the caller. The engine only says that the call is not permitted, and clients log in again only if they
+        learn why."""
         denial = self._gate.denial(caller) if failure.code == Status.PERMISSION_DENIED else None
         return translated(denial) if denial is not None else failure
 

@@ -1,4 +1,4 @@
-"""The key space of a namespace, with the rights of one caller."""
+"""Reads and changes the etcd key space of a namespace, with the rights of one caller."""
 
 from __future__ import annotations
 
@@ -35,15 +35,16 @@ from quorate.shards.frontends.etcd.wire.refusals import failure_of, is_overload
 T = TypeVar("T")
 
 NAME: Final = "etcd"
-"""The primitive's name in each namespace."""
+"""The name of the primitive that holds the etcd key space in each namespace."""
 REQUEST_S: Final = 7.0
-"""A request that takes longer fails, as with etcd. Its client may have a shorter limit of its own."""
+"""The seconds after which a request fails, as in etcd. The client may have a shorter timeout of its own."""
 FEED_BYTES: Final = 32 << 20
-"""The buffer of a watch of the whole key space."""
+"""The buffer size for a watch of the whole key space."""
 ANSWER_BYTES_MAX: Final = 512 << 20
-"""The entries of one answer: their keys and values, and ``etcd_reading.ENTRY_BYTES`` for each."""
+"""The maximum size of the entries in one response. Each entry counts as its key and value plus
+``etcd_reading.ENTRY_BYTES``."""
 FIRST: Final = 1
-"""The revision of a key space without changes."""
+"""The revision of a key space that has never been changed."""
 
 
 class State(NamedTuple):
@@ -51,20 +52,21 @@ class State(NamedTuple):
 
     revision: int
     oldest: int
-    """The oldest revision that can be read; 0: any."""
+    """The oldest revision that can still be read; 0 if all revisions can be read."""
 
 
 class Found(NamedTuple):
-    """The answer to a range."""
+    """The result of a range read."""
 
     revision: int
-    """The present one."""
+    """The key space's current revision."""
     page: EtcdPage
-    """Everything that was asked for. Something follows only if the limit has kept it out."""
+    """All the requested entries. The page reports more entries only if the request's limit cut it short."""
 
 
 class KeySpace:
-    """The key space. Except where they say otherwise, the methods raise Failure."""
+    """One caller's access to the etcd key space of a namespace. Except where they say otherwise, the methods
+    raise Failure."""
 
     def __init__(
         self, client: Client, namespace: str, header: Callable[[int], bytes] = lambda revision: b""
@@ -72,10 +74,11 @@ class KeySpace:
         self._client: Final = client
         self._counts: Final = Counts()
         self.keeper = self
-        """Holds the revisions of long reads, which needs the right to write."""
+        """The ``KeySpace`` through which long reads pin their revisions against compaction. Pinning needs the
+        right to write, which this caller may lack."""
         self.ref: Final = Reference(namespace, NAME, EtcdMachine.TYPE, 0, None)
         self.header: Final = header
-        """Encodes the ``ResponseHeader`` for a revision."""
+        """A function that encodes the ``ResponseHeader`` for a revision."""
 
     async def create(self) -> None:
         """Creates the key space, so that operators see it before it has keys. Raises QuorateError."""
@@ -92,8 +95,8 @@ class KeySpace:
     async def query(
         self, op: int, arguments: list[Any], body: bytes = b"", *, is_local: bool = False
     ) -> Answer | None:
-        """Answers a query; None if the key space does not exist. ``is_local``: the answer may be a little
-        old."""
+        """Runs a query, and returns its answer, or None if the key space does not exist. With ``is_local``,
+        the answer may be slightly stale."""
         return await _told(self._query(op, arguments, body, is_local=is_local))
 
     async def _command(self, op: int, arguments: list[Any], body: bytes) -> Answer:
@@ -106,7 +109,8 @@ class KeySpace:
         return await _in_time(partial(ask, self._client, self.ref, op, arguments, body, read=level))
 
     def _reading(self, attempt: int = 0, *, is_local: bool = False) -> Reading:
-        # A local read needs no leader, so it holds its revision only after it was overtaken.
+        # Pinning a revision needs a leader, but a local read must not. So a local read pins only on a retry,
+        # after a compaction has overtaken it.
         command = None if is_local and not attempt else self.keeper._command
         query = partial(self._query, is_local=is_local)
         return Reading(query, command, counts=self._counts, bytes_max=ANSWER_BYTES_MAX)
@@ -117,7 +121,7 @@ class KeySpace:
         self, transaction: EtcdTransaction, *, is_local: bool = False
     ) -> tuple[int, EtcdOutcome]:
         """Runs a transaction. Returns the revision after it, and the whole result of each step. ``is_local``
-        is for one that only reads: see :meth:`query`."""
+        lets a read-only transaction return stale data: see :meth:`query`."""
         begin = partial(self._reading, is_local=is_local)
         sender = Sender(self._command, begin, query=partial(self._query, is_local=is_local), is_wide=True)
 
@@ -125,15 +129,15 @@ class KeySpace:
             sent = await sender.send(unsorted(transaction))
             return sent.revision, await completed(transaction, sent, lambda: reading)
 
-        # Only a transaction that has changed nothing begins again.
+        # A transaction is only retried if it has changed nothing.
         return await _told(until_whole(begin, run))
 
     async def range(self, asked: EtcdRange, *, is_local: bool = False, is_kept: bool = False) -> Found:
         """Reads a range at one revision, in as many queries as it takes.
 
-        From level 9 on, a compaction refuses new reads of earlier revisions at once. But the cluster keeps
-        these revisions for five more seconds, and a read that has begun holds its own until it ends. A read
-        of the present that is overtaken all the same begins again.
+        From feature level 9 on, a compaction refuses new reads of earlier revisions at once. But the cluster
+        keeps these revisions for five more seconds, and a read that has begun pins its revision until it
+        ends. If a compaction still overtakes a read of the current revision, the read starts again.
 
         ``is_kept`` is for a read that continues something, such as the listing of a removed range for a
         watch. It may begin at a compacted revision that is still kept, and its size has no limit. It fails as
@@ -145,7 +149,8 @@ class KeySpace:
         return Found(*await _told(until_whole(begin, lambda reading: reading.range(asked))))
 
     async def sorted(self, wanted: SortedRange, *, is_local: bool = False) -> Found:
-        """Like :meth:`range`. The caller sorts and cuts the entries: they may be a few more than it wants."""
+        """Reads a range with a sort order, otherwise like :meth:`range`. The caller must still sort the
+        entries and apply the limit, since a few extra entries may be returned."""
         begin = partial(self._reading, is_local=is_local)
         return Found(*await _told(until_whole(begin, lambda reading: read_whole(reading, wanted))))
 
@@ -157,8 +162,8 @@ class KeySpace:
         is_local: bool = False,
         is_kept: bool = False,
     ) -> None:
-        """Passes the entries of a range to ``take``, page by page, and keeps none. It is like :meth:`range`,
-        but does not begin again."""
+        """Passes the entries of a range to ``take``, page by page, and keeps none. Unlike :meth:`range`, it
+        does not retry if a compaction overtakes it."""
         uncounted = asked._replace(flags=asked.flags | EtcdFlag.UNCOUNTED)
         pages = Pages(self._reading(is_local=is_local), uncounted, is_kept=is_kept)
         while not pages.is_done:
@@ -167,14 +172,16 @@ class KeySpace:
     # --- For watches ----------------------------------------------------------------------------------
 
     async def state(self, *, is_local: bool = False) -> State:
-        """The present state. ``is_local``: the one that this node has, which needs no leader."""
+        """Returns the key space's current and oldest revisions. With ``is_local``, they come from this node's
+        replica, which needs no leader."""
         answer = await self.query(QueryOp.STATE, [], is_local=is_local)
         if answer is None:
             return State(FIRST, 0)
         return State(*(number for (number,) in U64.iter_unpack(answer.result)))
 
     async def watch(self, after: int, *, is_kept: bool = False) -> WatchPort:
-        """The events after a revision. ``is_kept``: see :meth:`range`."""
+        """Opens a watch for the events after the revision ``after``. With ``is_kept``, it may start at a
+        compacted revision that is still stored; see :meth:`range`."""
         answer = await _told(Reading(self._query).ask(QueryOp.AT, [after], b"", after if is_kept else 0))
         now = await self._client.position(self.ref)
         if answer is None or answer.code != Code.OK or now is None:
@@ -197,7 +204,7 @@ async def _in_time(call: Callable[[], Awaitable[T]]) -> T:
 
 
 async def _told(outcome: Awaitable[T]) -> T:
-    """Awaits an outcome, and raises its error as etcd would tell it."""
+    """Awaits ``outcome``, and converts its errors to the failures that etcd would report."""
     try:
         return await outcome
     except (QuorateError, trio.TooSlowError) as error:

@@ -1,1 +1,2 @@
-"""etcd's services, except Watch: keys, leases, locks, elections, and those for operators."""
+"""Implements etcd's services, except Watch: keys, leases, locks, elections, and the cluster and maintenance
+services."""

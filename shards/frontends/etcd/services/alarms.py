@@ -1,4 +1,5 @@
-"""etcd's alarms: those of the key space, and that of this node's full disk, which ends by itself."""
+"""Implements etcd's alarms: the alarms stored in the key space, and a NOSPACE alarm that lasts only while
+this node's disk is full."""
 
 from __future__ import annotations
 
@@ -30,7 +31,7 @@ class Alarm(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The name of its kind."""
+        """The name of the alarm's kind, such as NOSPACE."""
         return ENUMERATIONS["AlarmType"][self.kind]
 
     def __str__(self) -> str:
@@ -45,11 +46,12 @@ class Alarms:
         self._view: Final = view
 
     def known(self) -> list[Alarm]:
-        """The alarms that this node knows."""
+        """Returns all active alarms that this node knows of, including the alarm for its own full disk."""
         return self._with_disk(self.raised())
 
     def raised(self) -> list[Alarm]:
-        """Those of them that stay until they are disarmed."""
+        """Returns the alarms stored in the key space, which stay raised until they are disarmed. The alarm
+        for this node's full disk is not included."""
         return _alarms(self._view.known().alarms)
 
     def _with_disk(self, alarms: list[Alarm]) -> list[Alarm]:
@@ -57,7 +59,7 @@ class Alarms:
         return [*alarms, own] if self._engine.disk.shortage and own not in alarms else alarms
 
     async def listed(self, space: KeySpace, request: Message) -> Fields:
-        """``Alarm`` with the action GET."""
+        """Serves an ``Alarm`` request with the action GET: lists the active alarms."""
         if self._view.has_alarms:
             answer = await space.query(QueryOp.ALARMS, [])
             revision, alarms = (FIRST, []) if answer is None else _decoded(answer.result)
@@ -67,7 +69,7 @@ class Alarms:
         return _answer(space, revision, found)
 
     async def change(self, space: KeySpace, request: Message) -> Fields:
-        """``Alarm`` with another action."""
+        """Serves an ``Alarm`` request with the action ACTIVATE or DEACTIVATE: raises or disarms an alarm."""
         if request.action not in (ACTIVATE, DEACTIVATE) or not 0 <= request.alarm <= CORRUPT:
             text = f"alarm {request.alarm} with action {request.action}: raise or disarm NOSPACE or CORRUPT"
             raise Failure(Status.INVALID_ARGUMENT, f"etcdserver: unknown {text}")

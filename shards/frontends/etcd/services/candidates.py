@@ -1,4 +1,5 @@
-"""Follows the keys below the name of a lock or an election, for the calls that wait for them.
+"""Tracks the candidates of a lock or an election (the keys under ``name/``), for the calls that wait for
+their turn.
 
 The keys are read once, and then kept up to date by the feed. So the cost of a long queue is linear.
 """
@@ -24,24 +25,24 @@ from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
 
 
 def below(name: bytes) -> tuple[bytes, bytes]:
-    """The range of the keys below a name."""
-    return name + b"/", name + b"0"  # which follows the slash
+    """Returns the start and end of the key range with the prefix ``name/``."""
+    return name + b"/", name + b"0"  # "0" is the byte after "/".
 
 
 def created_at(entry: EtcdEntry) -> int:
-    """The sort key of candidates."""
+    """Returns the entry's create revision, by which candidates are ordered."""
     return entry.create_revision
 
 
 class _Candidates(Follower):
-    """The entries below a name, oldest first."""
+    """A cached copy of the candidates of a lock or an election: the entries under its name, oldest first."""
 
     def __init__(self, name: bytes, feed: Feed) -> None:
         super().__init__(*below(name), 0)
         self._feed: Final = feed
         self._entries: OrderedDict[bytes, EtcdEntry] = OrderedDict()
         self._revision = 0
-        """The revision whose entries these are; 0: they have to be read."""
+        """The revision that ``_entries`` reflects; 0 if the entries must be read from the key space."""
 
     @property
     def _first(self) -> EtcdEntry | None:
@@ -70,26 +71,31 @@ class _Candidates(Follower):
 
 
 class _Line(_Candidates):
-    """The calls at this node that wait for one name. Only the first one is woken. It wakes the next."""
+    """The calls at this node that wait for one lock or election. Only the first call is woken, and it wakes
+    the next."""
 
     def __init__(self, name: bytes, feed: Feed) -> None:
         super().__init__(name, feed)
         self.calls = 0
         self._reading: Final = trio.Lock()
         self._waiting: Final[list[tuple[int, int, trio.lowlevel.ParkingLot]]] = []
-        """In order: the revision that created the caller's key, a serial number, and where it waits."""
+        """The waiting calls, sorted. Each is (the create revision of the caller's key, a serial number, the
+        parking lot in which it waits)."""
         self._serial: Final = count()
         self._deleted = 0
-        """The callers' keys up to this revision were in a key space that is deleted."""
+        """Callers' keys that were created at or before this revision belonged to a key space that has been
+        deleted."""
 
     def take(self, batch: Batch) -> bool:
-        """Notes candidates that came or left."""
+        """Applies a batch of added and removed candidates, and wakes the first waiting call if it is now its
+        turn. Always returns True."""
         self._apply(batch)
         self._wake()
         return True
 
     def lost(self, oldest: int) -> None:
-        """Forgets the candidates, so that the first caller reads them again."""
+        """Handles a gap in the event history: marks the cached candidates as stale, so that the first waiting
+        call reads them again."""
         self._revision = 0
         self._wake()
 
@@ -106,7 +112,8 @@ class _Line(_Candidates):
                 lot.unpark()
 
     async def _know(self, space: KeySpace, created: int) -> None:
-        """Reads the candidates, unless the feed tells them."""
+        """Reads the candidates from the key space, unless the change feed keeps them current or they already
+        include the revision ``created``."""
         async with self._reading:
             if self.cursor is None and self._revision < created:
                 newest = max(created, self._waiting[-1][0] if self._waiting else 0)
@@ -118,7 +125,8 @@ class _Line(_Candidates):
                     self._wake()
 
     async def wait(self, space: KeySpace, created: int) -> None:
-        """See :meth:`Lines.wait`."""
+        """Waits until no candidate is older than the revision ``created``. See :meth:`Lines.wait` for the
+        errors."""
         await self._know(space, created)
         if self._is_turn(created):
             return
@@ -146,8 +154,8 @@ class Lines:
         self._lines: Final[dict[bytes, _Line]] = {}
 
     async def wait(self, space: KeySpace, name: bytes, created: int) -> None:
-        """Waits until no key below the name is older than the revision ``created``, also while the cluster
-        has no leader. The caller's own key may be gone by then. Raises Failure if too many calls wait, if
+        """Waits until no key below the name is older than the revision ``created``, even through periods
+        without a leader. The caller's own key may be gone by then. Raises Failure if too many calls wait, if
         this node cannot get events, or if the caller, who uses ``space``, may not read."""
         line = self._lines.get(name)
         if line is None:
@@ -163,7 +171,8 @@ class Lines:
 
 
 class Observer(_Candidates):
-    """Sends the leader of an election to a client, and each later one, or what it proclaims."""
+    """Serves one ``Observe`` stream: sends the client an election's current leader, each later leader, and
+    each value that a leader proclaims."""
 
     def __init__(self, name: bytes, feed: Feed, exchange: Exchange) -> None:
         super().__init__(name, feed)
@@ -172,7 +181,8 @@ class Observer(_Candidates):
         self._following: Final = trio.lowlevel.ParkingLot()
 
     def take(self, batch: Batch) -> bool:
-        """Tells the client what has changed, if it has read enough of the earlier answers."""
+        """Applies a batch of changes, and tells the client if the leader or its value has changed. Returns
+        False, without applying the batch, if the client has too many unread responses."""
         if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
             self._following.unpark()
             return False
@@ -181,7 +191,8 @@ class Observer(_Candidates):
         return True
 
     def lost(self, oldest: int) -> None:
-        """Goes on with the present leader."""
+        """Handles a gap in the event history: has the candidates read again, so that the stream continues
+        with the current leader."""
         self._revision = 0
         self._following.unpark()
 

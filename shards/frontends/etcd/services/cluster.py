@@ -1,4 +1,4 @@
-"""etcd's services Cluster and Maintenance: what clients ask about the nodes."""
+"""Implements etcd's Cluster and Maintenance services, which report on the nodes."""
 
 from __future__ import annotations
 
@@ -22,15 +22,16 @@ from quorate.shards.replica.system.node_labels import service_of
 from quorate.shards.storage.database.ports import etcd_service
 
 VERSION: Final = "3.5.17"
-"""The release of etcd whose interface this is. Programs decide by it what they use."""
+"""The etcd release whose API this node implements. Programs use it to decide which features they may use."""
 SIZE_S: Final = 1.0
-"""The store is measured at most this often."""
+"""The minimum number of seconds between two measurements of the store's size."""
 SERVICE: Final = "etcd"
 """The name under which nodes tell each other where they serve etcd's clients."""
 
 
 def service_name(namespace: str) -> str:
-    """The same for the key space of a namespace."""
+    """Returns the service name under which nodes advertise their etcd address for the key space of
+    ``namespace``."""
     return f"{SERVICE}/{namespace}" if namespace else SERVICE
 
 
@@ -43,13 +44,13 @@ class Cluster:
         self._view: Final = view
         self._alarms: Final = alarms
         self._size = -math.inf, 0
-        """When the store was measured, and its size."""
+        """The time of the last measurement of the store, and the size in bytes that it found."""
 
     # --- Cluster --------------------------------------------------------------------------------------
 
     def members(self, *, uses_tls: bool) -> Iterator[Fields]:
-        """The members of ``MemberListResponse``. Clients take their endpoints from it. So while TLS is being
-        switched on, a client that asks without TLS must get addresses without."""
+        """Yields the members for a ``MemberListResponse``. Clients take their endpoints from this list. So
+        while TLS is being switched on, a client that asks without TLS must get ``http`` addresses."""
         scheme = "https" if uses_tls else "http"
         engine, service = self._node.engine, service_name(self._namespace)
         state = engine.cluster
@@ -58,11 +59,12 @@ class Cluster:
         database = self._node.database
         for number, info in sorted(state.shard_map.nodes.items()):
             if number == engine.node:
-                # Just after a takeover or a restart, its labels still have the former process's address.
+                # Just after a takeover or a restart, this node's labels still have the previous process's
+                # address.
                 address = engine.settings.services.get(service, "")
             else:
                 address = service_of(state.members[number].labels, service)
-            # A process on a database has no port for peers.
+            # A node that stores its data in an external database has no peer port.
             peer = info.peer_address if database is None else address or info.client_address
             yield {
                 "ID": int(number),
@@ -82,14 +84,14 @@ class Cluster:
     # --- Maintenance ----------------------------------------------------------------------------------
 
     def stored_bytes(self) -> int:
-        """The size of the node's whole store."""
+        """Returns the size of the node's whole store, from a briefly cached measurement."""
         now_s = trio.current_time()
         if now_s >= self._size[0] + SIZE_S:
             self._size = now_s, self._node.stored_bytes()
         return self._size[1]
 
     def status(self) -> Fields:
-        """The fields of ``StatusResponse``, but for its header."""
+        """Returns the fields of a ``StatusResponse``, except its header."""
         driver, leader, size = self._view.driver, self._view.leader(), self.stored_bytes()
         applied = 0 if driver is None else int(driver.applying.applied)
         return {
@@ -104,11 +106,12 @@ class Cluster:
         }
 
     async def defragment(self, space: KeySpace, request: Message) -> Fields:
-        """``Defragment``: there is nothing to do, since the store does it all the time."""
+        """Serves ``Defragment`` as a no-op, since the store reclaims space continuously."""
         return {"header": space.header(0)}
 
     async def hash_of_keys(self, space: KeySpace, request: Message) -> Fields:
-        """``HashKV``: equal at all nodes for the same revision. Without a leader, the node reads its own."""
+        """Serves ``HashKV``. All nodes return the same hash for the same revision. If there is no leader, the
+        node reads its own replica."""
         is_local = not self._view.leader()
         state = await space.state(is_local=is_local)
         revision = request.revision or state.revision
@@ -126,6 +129,6 @@ class Cluster:
         return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest or -1}
 
     async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:
-        """``Hash``: the hash of the keys at the present revision."""
+        """Serves ``Hash``: returns the hash of the keys at the current revision."""
         answer = await self.hash_of_keys(space, decode("HashKVRequest", b""))
         return {"header": answer["header"], "hash": answer["hash"]}

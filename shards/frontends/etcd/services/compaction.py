@@ -1,7 +1,8 @@
-"""Compacts a key space by itself, by the age of its revisions or by their number.
+"""Compacts a key space automatically, by the age of its revisions or by their number.
 
-Every node works out what is due. The leader of the key space's group sends the command that a client would.
-Another node does so only if the leader has not, since that one may not serve the etcd API.
+Every node computes the revision to compact to. The leader of the key space's group sends an ordinary
+compaction command. Another node sends it only if the leader has not, since the leader might not serve the
+etcd API.
 
 A compaction by age comes up to 20% late. Any compaction rejects new reads of earlier revisions at once, and
 frees their space five seconds later. A read that takes over a second keeps its revision until ten seconds
@@ -29,17 +30,18 @@ from quorate.shards.runtime.process.config import EtcdSettings
 from quorate.shards.storage.store.foreign_folders import open_to_write
 
 COUNT_S: Final = 2.0
-"""How often revisions are counted."""
+"""The seconds between checks when compacting by the number of revisions."""
 AGE_S_MIN: Final = 0.1
 AGE_S_MAX: Final = 60.0
-"""The node checks ages ten times within the retention time, at intervals between these two."""
+"""The bounds on the seconds between checks when compacting by age. Within these bounds, the node checks ten
+times per retention period."""
 _MARKS: Final = 10
 _LOOKS_OF_OTHERS: Final = 4
-"""A node that does not lead compacts what has been due for so many looks."""
+"""A node that is not the leader compacts to a revision only once that has been due for this many polls."""
 
 
 class ByNumber:
-    """Keeps a number of revisions before the latest."""
+    """A compaction policy that keeps a fixed number of revisions before the latest."""
 
     def __init__(self, kept: int) -> None:
         self.look_s: Final = COUNT_S
@@ -47,16 +49,17 @@ class ByNumber:
         self._seen = 0
 
     async def due(self, revision: int) -> int:
-        """Counts from the revision of the last look, so that a burst of writes cannot overtake a reader."""
+        """Returns the oldest revision to keep, or 0 to keep all. Counts back from the revision of the
+        previous poll, so that a burst of writes cannot compact a revision that a reader has just seen."""
         seen, self._seen = self._seen, revision
         return max(0, seen - self._kept)
 
 
 class ByAge:
-    """Keeps every revision that was the present one within some time.
+    """A compaction policy that keeps every revision that was current within the last ``kept_s`` seconds.
 
-    A file has the ages of a few revisions, for the node's next start. Only the time counts in which the node
-    runs, so no wrong clock makes it compact early."""
+    The ages of a few revisions are saved in a file, so that they survive a restart. Only time during which
+    the node runs is counted, so a wrong clock cannot cause an early compaction."""
 
     def __init__(self, kept_s: float, file: Path, cluster: int) -> None:
         self.look_s: Final = min(max(kept_s / _MARKS, AGE_S_MIN), AGE_S_MAX)
@@ -64,7 +67,7 @@ class ByAge:
         self._file: Final = file
         self._cluster: Final = cluster
         self._marks: Final = deque(self._read())
-        """Revisions with a time by which they had taken effect, the oldest first."""
+        """Pairs of a revision and a time by which it had taken effect, oldest first."""
         self._due = 0
         self._is_failing = False
 
@@ -111,11 +114,13 @@ class ByAge:
 
 
 Policy = ByNumber | ByAge
-"""Call ``due`` with the present revision every ``look_s``. It returns the oldest revision to keep; 0: all."""
+"""A compaction policy. Call its method ``due`` with the current revision every ``look_s`` seconds. That
+returns the oldest revision to keep, or 0 to keep all."""
 
 
 def policy_of(settings: EtcdSettings, data: Path, namespace: str, cluster: int) -> Policy | None:
-    """The policy that the settings ask for; None if only clients compact. ``data``: the node's directory."""
+    """Returns the compaction policy that the settings ask for, or None if automatic compaction is off.
+    ``data`` is the node's data directory."""
     if settings.compact_after_s is not None:
         name = sha256(namespace.encode()).hexdigest()[:16]
         return ByAge(settings.compact_after_s, data / f".etcd-ages-{name}", cluster)
@@ -125,7 +130,8 @@ def policy_of(settings: EtcdSettings, data: Path, namespace: str, cluster: int) 
 async def compact_regularly(
     space: KeySpace, policy: Policy, known: Callable[[], Known], leads: Callable[[], bool]
 ) -> None:
-    """Compacts what is due, until cancelled. ``leads``: whether this node leads the key space's group."""
+    """Compacts the key space as ``policy`` demands, until cancelled. ``leads`` returns whether this node
+    leads the key space's group."""
     due: deque[int] = deque([0] * _LOOKS_OF_OTHERS, maxlen=_LOOKS_OF_OTHERS)
     refused = ""
     while True:
@@ -136,7 +142,7 @@ async def compact_regularly(
             try:
                 await space.command(Op.COMPACT, [revision])
             except Failure as failure:
-                if failure.text not in (refused, Refusal.COMPACTED):  # Else another one was faster.
+                if failure.text not in (refused, Refusal.COMPACTED):  # COMPACTED: another node was faster.
                     refused = failure.text
                     log.warning("automatic compaction failed, and will be tried again", reason=refused)
             else:

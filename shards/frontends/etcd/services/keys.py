@@ -1,4 +1,4 @@
-"""etcd's service KV: keys, transactions and compactions."""
+"""Implements etcd's KV service: keys, transactions and compactions."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def put(space: KeySpace, request: Message) -> bytes:
     try:
         revision, outcome = await space.transact(EtcdTransaction(then=(put_of(request),)))
     except Failure as failure:
-        # Of a put alone etcd judges the lease first, and in a transaction the key.
+        # For a single put, etcd checks the lease before the key. In a transaction it checks the key first.
         if failure.text == Refusal.KEY_NOT_FOUND and not await has_lease(space, request.lease):
             raise refusal(Refusal.LEASE_NOT_FOUND) from None
         raise
@@ -54,7 +54,7 @@ async def delete_range(space: KeySpace, request: Message) -> bytes:
 
 
 async def transact(space: KeySpace, request: Message, width_max: int) -> bytes:
-    """``Txn``. ``width_max`` is etcd's ``--max-txn-ops``."""
+    """Serves ``Txn``. ``width_max`` limits the number of operations, like etcd's ``--max-txn-ops``."""
     count_steps(request, width_max)
     if has_negative_revision(request):
         revision, outcome = await _transact_negative(space, request)
@@ -74,7 +74,7 @@ async def _transact_negative(space: KeySpace, request: Message) -> tuple[int, Et
     except Failure as failure:
         if failure.text != Refusal.FUTURE:
             raise
-    # The first range that cannot be read decides the error, so the branches that ran have to be known.
+    # The first unreadable range determines the error, so find out which branches of the transaction ran.
     present, outcome = await space.transact(_only_checks(transaction), is_local=is_local)
     for revision in _revisions_read(request, outcome):
         if is_compacted(revision, oldest) or 0 < revision < oldest:
@@ -93,7 +93,8 @@ def _only_checks(transaction: EtcdTransaction) -> EtcdTransaction:
 
 
 def _revisions_read(request: Message, outcome: EtcdOutcome) -> Iterator[int]:
-    """The revisions of the ranges that run, in order. ``outcome`` is that of :func:`_only_checks`."""
+    """Yields, in order, the revision of each range in the branches of ``request`` that run. ``outcome`` is
+    the result of running only the transaction's comparisons (see :func:`_only_checks`)."""
     within = iter(outcome.results)
     for operation in request.success if outcome.held else request.failure:
         if operation.HasField("request_txn"):

@@ -1,4 +1,4 @@
-"""etcd's service Lease, but for its renewals: see ``renewals``."""
+"""Implements etcd's Lease service, except keepalives, which are in ``renewals.py``."""
 
 from __future__ import annotations
 
@@ -23,11 +23,12 @@ from quorate.shards.frontends.etcd.wire.refusals import refusal
 TTL_S_MIN: Final = 2
 """The shortest lease that etcd grants with its default settings."""
 _ENCODED_MAX: Final = 2000
-"""Leases that a listing encodes before other tasks get their turn."""
+"""The number of leases that a listing encodes before it lets other tasks run."""
 
 
 async def grant(space: KeySpace, request: Message, random: Random, election_ms: int = ELECTION_MS) -> Fields:
-    """``LeaseGrant``. A lease lives at least as long as the shortest session at that election timeout."""
+    """Serves ``LeaseGrant``. The TTL is raised, if needed, to the shortest session timeout that is allowed
+    with the election timeout ``election_ms``."""
     if request.TTL > TTL_S_MAX:
         raise refusal(Refusal.TTL_TOO_LARGE)
     ttl_s = max(TTL_S_MIN, -(-shortest_timeout_ms(election_ms) // 1000), request.TTL)
@@ -41,7 +42,8 @@ async def grant(space: KeySpace, request: Message, random: Random, election_ms: 
 
 
 async def revoke(space: KeySpace, request: Message) -> Fields:
-    """``LeaseRevoke``: returns when all entries of the lease are removed, also if it had ended."""
+    """Serves ``LeaseRevoke``. Returns only once all the lease's entries are removed, even if the lease had
+    already ended."""
     if not request.ID:
         raise refusal(Refusal.LEASE_NOT_FOUND)
     answer = await space.command(Op.REVOKE, [request.ID])
@@ -54,7 +56,7 @@ async def revoke(space: KeySpace, request: Message) -> Fields:
 
 
 async def has_lease(space: KeySpace, lease: int) -> bool:
-    """Whether a lease exists; 0 stands for none."""
+    """Whether the lease exists. Returns True for the id 0, which means "no lease"."""
     answer = await space.query(QueryOp.LEASE, [lease]) if lease else None
     return not lease or (answer is not None and answer.code == Code.OK)
 

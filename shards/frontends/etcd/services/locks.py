@@ -1,8 +1,8 @@
-"""etcd's services Lock and Election: the same keys and steps as in its Go package ``concurrency``, so that
-programs with that package and clients of these services exclude each other.
+"""Implements etcd's Lock and Election services. They use the same keys and steps as etcd's Go package
+``concurrency``, so that users of that package and clients of these services exclude each other.
 
-Each contender puts a key of its own below the name, bound to its lease. Whose key was created
-first has the lock; the others wait until all keys before theirs are gone.
+Each contender puts its own key under the lock's name, bound to its lease. The contender whose key was created
+first holds the lock; the others wait until all keys before theirs are gone.
 
 If about 6,000 callers give up on a lock at the same time, the node stalls for about a second."""
 
@@ -39,12 +39,14 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.logs import log
 
 TTL_S: Final = 60
-"""The lease of a caller that has brought none."""
+"""The TTL of the lease that is granted for a caller whose request names no lease."""
 WITHDRAW_S: Final = 5.0
-"""If the cluster removes no key for so long, those of callers that gave up stay."""
+"""The timeout for removing the keys of callers that gave up waiting. After it, their keys stay until their
+leases end."""
 KEYS_MAX: Final = 64
 KEY_BYTES_MAX: Final = 256 << 10
-"""One command removes so many of them. As many callers enter at a time."""
+"""The limits on the number and total size of the keys that one command removes. ``KEYS_MAX`` also limits how
+many callers put their keys at once."""
 NOT_LEADER: Final = "election: not leader"
 NO_LEADER: Final = "election: no leader"
 NO_KEY: Final = '"leader" field must be provided'
@@ -60,7 +62,7 @@ def _leaving(check: EtcdCheck) -> EtcdTransaction:
 
 
 class _Place(NamedTuple):
-    """A caller's key in a queue."""
+    """The key that represents a caller in the queue for a lock or an election."""
 
     key: bytes
     lease: int
@@ -68,11 +70,13 @@ class _Place(NamedTuple):
     put: int
     """The revision at which this call put the key."""
     had_lock: bool = False
-    """The lease had the lock before this call, so the key must stay."""
+    """Whether the lease already held the lock before this call. If so, the key must stay even if the call
+    fails."""
 
 
 class Queues:
-    """The callers that wait for locks and leaderships of one key space, each with its own key."""
+    """Serves etcd's Lock and Election methods for one key space. Each caller queues by putting a key of its
+    own."""
 
     def __init__(self, space: KeySpace, lines: Lines, random: Random) -> None:
         self._space: Final = space
@@ -80,13 +84,15 @@ class Queues:
         self._random: Final = random
         self._entering: Final = trio.Semaphore(KEYS_MAX)
         self._given_up: Final[OrderedDict[bytes, int]] = OrderedDict()
-        """The keys to remove, each with the revision at which its caller put it."""
+        """The keys of callers that gave up waiting, which are to be removed. Maps each key to the revision at
+        which it was put."""
         self._removing: Final = trio.Lock()
 
     async def _enter(self, name: bytes, lease: int, value: bytes | None) -> _Place:
-        """Puts the caller's key. If its lease has one already, that keeps its place, and its value if
-        ``value`` is None. It is put all the same: an earlier call may have given it up, at any node, and
-        that removal must miss it now."""
+        """Joins the queue by putting the caller's key. If the lease already has a key, that key keeps its
+        place in the queue, and also its value if ``value`` is None. The key is put again even then: an
+        earlier call, at any node, may have given up and be about to remove it, and the new mod revision makes
+        that removal fail."""
         if not lease:
             granted = await leases.grant(self._space, CLASSES["LeaseGrantRequest"](TTL=TTL_S), self._random)
             lease = granted["ID"]
@@ -94,7 +100,8 @@ class Queues:
         put = EtcdPut(key, value or b"", lease)
         again = put._replace(flags=EtcdFlag.KEEP_VALUE) if value is None else put
         async with self._entering:
-            # A caller that gives up now must still learn what to remove. Each request has a time limit.
+            # Shielded, since a caller that is cancelled now must still learn which key to remove. Each
+            # request has its own timeout.
             with trio.CancelScope(shield=True):
                 revision, outcome = await self._space.transact(
                     EtcdTransaction((_created_at(key, 0),), (put,), (again, EtcdRange(key)))
@@ -121,8 +128,8 @@ class Queues:
             raise
 
     async def _remove_some(self) -> None:
-        """Removes the first keys of callers that have given up. The node does that with its own rights,
-        since a caller may have lost its own."""
+        """Removes one batch of the keys of callers that have given up waiting. This uses the node's own
+        rights, since a caller may have lost its rights."""
         steps: list[EtcdTransaction] = []
         size = 0
         while self._given_up and len(steps) < KEYS_MAX and size < KEY_BYTES_MAX:
@@ -137,13 +144,15 @@ class Queues:
             log.warning("keys of etcd's clients that gave up a lock stay until their leases end", keys=count)
 
     async def _take_turn(self, name: bytes, place: _Place) -> int:
-        """Waits until the caller's key is the oldest. Returns a revision at which it was."""
+        """Waits until the caller's key is the oldest under ``name``. Returns a revision at which it was the
+        oldest."""
         async with self._withdrawing(place):
             await self._lines.wait(self._space, name, place.created)
             found = await patiently(partial(self._space.range, EtcdRange(place.key)))
         if [entry.mod_revision for entry in found.page.entries] == [place.put]:
             return found.revision
-        # A later call of this lease may have put the key. If that one gives up, its removal must miss.
+        # A later call with the same lease may have put the key again. Put it once more, so that the later
+        # call cannot remove it by giving up.
         again = EtcdPut(place.key, b"", place.lease, flags=EtcdFlag.KEEP_VALUE)
         revision, outcome = await self._space.transact(
             EtcdTransaction((_created_at(place.key, place.created),), (again,))

@@ -1,6 +1,6 @@
-"""Answers the programs that watch a node of etcd: health checks by HTTP and by gRPC, and metrics.
+"""Answers monitoring tools the way an etcd node does: health checks over HTTP and gRPC, and metrics.
 
-They need no login, and no other node. They learn nothing of the key space's contents.
+These requests need no login and no other node. They reveal nothing of the key space's contents.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.runtime.process.usage import resident_bytes
 
 START_S: Final = 0.5
-"""A check waits so long for a port that is about to serve."""
+"""The seconds that a health check waits for a starting port to become ready."""
 _SERVING: Final = 1
 _NOT_SERVING: Final = 2
 _SERVICE_UNKNOWN: Final = 3
@@ -34,7 +34,7 @@ _Query = dict[str, list[str]]
 
 
 class Probes:
-    """The health of one port."""
+    """Serves the health checks and metrics of one etcd API port."""
 
     def __init__(
         self,
@@ -45,7 +45,8 @@ class Probes:
         ready: trio.Event,
         watches: Callable[[], int],
     ) -> None:
-        """``ready`` is set when the port serves the key space. ``watches`` counts the open ones."""
+        """``ready`` is set when the port serves the key space. ``watches`` returns the number of open
+        watches."""
         self._node: Final = view.headers.member
         self._view: Final = view
         self._cluster: Final = cluster
@@ -57,7 +58,8 @@ class Probes:
     # --- HTTP -----------------------------------------------------------------------------------------
 
     def page(self, target: str) -> tuple[int, bytes] | None:
-        """The status and the body of a page; None if there is no such page."""
+        """Answers an HTTP request for ``target``, a path with an optional query. Returns the status and body,
+        or None for an unknown path."""
         path, _, rest = target.partition("?")
         query = parse_qs(rest, keep_blank_values=True)
         if path == "/version":
@@ -71,7 +73,7 @@ class Probes:
         kind, slash, name = path.removeprefix("/").partition("/")
         if kind not in ("livez", "readyz"):
             return None
-        # A node that answers is alive. To restart it would not bring a majority back.
+        # Any node that answers counts as live, since restarting it would not restore a lost majority.
         checks = {"serializable_read": ""} if kind == "livez" else self._readiness()
         if slash:
             return _checked({name: checks[name]}, query) if name in checks else None
@@ -79,7 +81,7 @@ class Probes:
         return _checked({name: one for name, one in checks.items() if name not in excluded}, query)
 
     def _sickness(self, query: _Query) -> str:
-        """Why ``/health`` fails; empty if it does not."""
+        """Returns why the ``/health`` check fails, or an empty string if the node is healthy."""
         for alarm in self._alarms.known():
             if alarm.name not in query.get("exclude", ()):
                 return f"ALARM {alarm.name}"
@@ -88,7 +90,8 @@ class Probes:
         return "RAFT NO LEADER"
 
     def _readiness(self) -> dict[str, str]:
-        """The checks of ``/readyz``, each with why it fails."""
+        """Runs the checks of ``/readyz``. Maps each check's name to the reason why it fails, or to an empty
+        string if it passes."""
         is_corrupt = any(alarm.kind == CORRUPT for alarm in self._alarms.known())
         unready = "" if self._ready.is_set() else "the node does not have the key space yet"
         return {
@@ -123,13 +126,14 @@ class Probes:
     # --- grpc.health.v1 -------------------------------------------------------------------------------
 
     async def check(self, peer: Peer, data: bytes) -> bytes:
-        """``Check``. Like etcd, the port knows only the empty name, and serves without a leader, too."""
+        """Serves the gRPC health ``Check``. Like etcd, it knows only the empty service name, and reports
+        SERVING even without a leader."""
         if request_of("HealthCheckRequest", data).service:
             raise Failure(Status.NOT_FOUND, "unknown service")
         return _told(await self._state())
 
     async def watch(self, exchange: Exchange) -> None:
-        """``Watch``: tells the state, and each change of it."""
+        """Serves the gRPC health ``Watch``: sends the serving status, and then each change of it."""
         if request_of("HealthCheckRequest", await exchange.receive() or b"").service:
             exchange.send(_told(_SERVICE_UNKNOWN))
         else:
@@ -150,7 +154,8 @@ def _told(state: int) -> bytes:
 
 
 def _checked(checks: dict[str, str], query: _Query) -> tuple[int, bytes]:
-    """The answer of ``/livez`` or ``/readyz``."""
+    """Returns the HTTP status and body for ``/livez`` or ``/readyz``. ``checks`` maps each check's name to
+    its failure reason, which is empty if it passed."""
     lines = "".join(f"[-]{one} failed: {why}\n" if why else f"[+]{one} ok\n" for one, why in checks.items())
     if any(checks.values()):
         return 503, f"{lines}\n".encode()

@@ -1,6 +1,6 @@
-"""etcd's method ``LeaseKeepAlive``: renews the leases of one caller in batches.
+"""Implements etcd's ``LeaseKeepAlive``. It renews the leases of one caller in batches.
 
-One batch is under way while the caller's streams fill the next one. So many renewals share a log entry, and
+One batch is in flight while the caller's streams fill the next one. So many renewals share a log entry, and
 each stream gets its answers in the order of its requests. The batches have a client of their own inside the
 node, so they do not wait behind the caller's other commands.
 """
@@ -25,17 +25,19 @@ from quorate.shards.frontends.grpc.methods import Exchange
 from quorate.shards.frontends.grpc.wire.status import Status
 
 BATCH_MAX: Final = 8 * RENEWED_MAX
-"""Streams stop reading when the next batch has this many renewals. Each stream that waits adds one more."""
+"""Streams stop reading requests when the next batch has this many renewals. Each blocked stream may then add
+one more."""
 UNSENT_BYTES_MAX: Final = 64 << 10
-"""A stream stops reading while its client leaves this much unread."""
+"""A stream stops reading requests while this many bytes of its responses are unsent, because its client reads
+too slowly."""
 SLICE: Final = 256
-"""Requests that are read, or answers that are sent, before other tasks get their turn."""
+"""The number of requests to read, or responses to send, before letting other tasks run."""
 RETRY_S: Final = 0.05
 """The pause before a failed command is repeated."""
 
 
 class _Stream:
-    """One call."""
+    """The state of one ``LeaseKeepAlive`` stream."""
 
     __slots__ = ("exchange", "failure", "is_open", "scope")
 
@@ -46,7 +48,7 @@ class _Stream:
         self.failure: Failure | None = None
 
     def fail(self, failure: Failure) -> None:
-        """Ends the call."""
+        """Ends the stream with ``failure``."""
         self.failure, self.is_open = failure, False
         self.scope.cancel()
 
@@ -57,7 +59,8 @@ class _Batch:
     def __init__(self) -> None:
         self.asked: Final[list[tuple[_Stream, int]]] = []
         self.ttls: Final[dict[int, int]] = {}
-        """The time to live of each renewed lease in seconds; 0: it has ended."""
+        """For each lease in the batch, its time to live in seconds after the renewal; 0 if the lease has
+        ended."""
         self.revisions: Final[list[int]] = []
         """The revision in the answer to each command."""
         self.failure: Failure | None = None
@@ -67,13 +70,13 @@ class _Batch:
 
 
 class Renewals:
-    """The renewals of one caller."""
+    """Batches the lease renewals from all of one caller's keepalive streams."""
 
     def __init__(self) -> None:
         self._next = _Batch()
 
     async def serve(self, exchange: Exchange) -> None:
-        """Serves one stream until its client has sent everything and has all answers."""
+        """Serves one keepalive stream until its client has stopped sending and every request is answered."""
         stream = _Stream(exchange)
         try:
             with stream.scope:
@@ -108,7 +111,8 @@ class Renewals:
             await last.answered.wait()
 
     async def run(self, connect: Callable[[], AbstractAsyncContextManager[KeySpace]]) -> None:
-        """Sends batches until cancelled. ``connect`` opens their client, once there is a renewal."""
+        """Sends batches of renewals until cancelled. ``connect`` opens the client that sends them; it is not
+        called until the first renewal arrives."""
         await self._next.has_work.wait()
         async with connect() as space:
             while True:
@@ -132,13 +136,13 @@ async def _renew(space: KeySpace, batch: _Batch) -> None:
         async with trio.open_nursery() as nursery:
             for at in range(0, max(1, len(leases)), RENEWED_MAX):
                 nursery.start_soon(_renew_part, space, batch, leases[at : at + RENEWED_MAX])
-    if limit.cancelled_caught:  # The client may find a node that has a leader.
+    if limit.cancelled_caught:  # Fail, so that the client can try another node.
         batch.failure = refusal(TIMED_OUT)
 
 
 async def _renew_part(space: KeySpace, batch: _Batch, leases: list[int]) -> None:
-    """Renews leases by one command. A second renewal does no harm, so the command is repeated if the cluster
-    was busy or its outcome is unknown."""
+    """Renews ``leases`` with one command. Renewing twice is harmless, so the command is retried if the
+    cluster was busy or the outcome is unknown."""
     while True:
         try:
             if leases:

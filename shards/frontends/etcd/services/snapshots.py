@@ -1,4 +1,5 @@
-"""etcd's ``Snapshot``: sends a backup of the whole cluster, at the pace at which the client reads it."""
+"""Implements etcd's ``Snapshot``. It sends a backup of the whole cluster, at the pace at which the client
+reads it."""
 
 from __future__ import annotations
 
@@ -19,13 +20,13 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.runtime.process.config import BackupStream
 
 SNAPSHOTS_MAX: Final = 4
-"""Snapshots that one endpoint sends at a time."""
+"""The maximum number of snapshots that one endpoint sends at once."""
 BLOB_BYTES: Final = 64 << 10
 _HASH_BYTES: Final = 32
 
 
 class Snapshots:
-    """The snapshots that one address sends."""
+    """Serves etcd's ``Snapshot`` method at one address, and limits how many snapshots are sent at once."""
 
     def __init__(self, stream: BackupStream | None) -> None:
         self._stream: Final = stream
@@ -34,8 +35,8 @@ class Snapshots:
     async def send(
         self, exchange: Exchange, connect: Callable[[], AbstractAsyncContextManager[Client]]
     ) -> None:
-        """Sends one. ``connect`` opens a client with the caller's rights, so the audit log has each
-        backup."""
+        """Streams a backup of the cluster to the etcd client. ``connect`` opens a client with the caller's
+        rights, so that the audit log records each backup."""
         if self._stream is None:
             raise elsewhere("a snapshot", "snapshot save")
         if self._under_way >= SNAPSHOTS_MAX:
@@ -58,7 +59,8 @@ async def _send(exchange: Exchange, data: bytes) -> None:
     for at in range(0, len(data), BLOB_BYTES):
         await trio.lowlevel.checkpoint()
         await exchange.drained()
-        # The size is not known before the end, but some clients take 0 for the end.
+        # The remaining size is unknown until the end. Report a nonzero size, because some clients take 0 to
+        # mean the end.
         exchange.send(
             encode("SnapshotResponse", {"remaining_bytes": _HASH_BYTES, "blob": data[at : at + BLOB_BYTES]})
         )

@@ -1,4 +1,4 @@
-"""The methods of etcd that only Quorate's own commands can replace."""
+"""Lists the etcd methods that are not served, each with the ``quorate`` command to use instead."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ Auth/RoleRevokePermission  /v3/auth/role/revoke                 role            
 
 
 class Unserved(NamedTuple):
-    """A method whose callers are told a command to use instead."""
+    """An etcd method that is not served. Its error names the ``quorate`` command to use instead."""
 
     path: bytes
     json_path: str
     command: str
-    """Without ``quorate``."""
+    """The command to use instead, without the leading ``quorate``."""
     what: str
-    """The method's purpose, for the message."""
+    """The method's purpose, as a phrase for the error message."""
 
 
 def _read(line: str) -> Unserved:

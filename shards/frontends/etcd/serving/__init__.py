@@ -1,1 +1,2 @@
-"""Serves etcd's interface as JSON: ``json_calls.py`` answers the requests of ``plain_requests.py``."""
+"""Serves the etcd API as JSON over HTTP. ``plain_requests.py`` reads requests and writes responses;
+``json_calls.py`` runs the methods."""

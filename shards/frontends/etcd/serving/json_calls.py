@@ -1,6 +1,6 @@
 """Serves etcd's interface as JSON, as etcd's own gateway does, for clients without gRPC such as Patroni and
-APISIX. Each request becomes a message for the method that serves it to clients of gRPC, too. HTTP/1, HTTP/2
-and WebSockets look alike here.
+APISIX. Each request is converted to a protobuf message, and passed to the same handler that serves gRPC
+clients. This module treats HTTP/1, HTTP/2 and WebSockets alike.
 
 Each message of a WebSocket is one JSON object, so a client can send further requests to a running watch."""
 
@@ -72,7 +72,7 @@ def _methods() -> Iterator[tuple[str, _Method]]:
     for line in _PATHS.split("\n")[1:-1]:
         path, method, name = line.split()
         yield path, _Method(f"/{method}".encode(), f"{name}Request", f"{name}Response")
-    for refused in UNSERVED:  # They say so, whatever the request says.
+    for refused in UNSERVED:  # These always fail, so their message types do not matter.
         yield refused.json_path, _Method(refused.path, "StatusRequest", "StatusResponse")
 
 
@@ -90,13 +90,13 @@ _STATUSES: Final = {
     Status.UNAVAILABLE: 503,
     Status.UNAUTHENTICATED: 401,
 }
-"""HTTP's status for each of gRPC's. For others it is 500."""
+"""Maps gRPC status codes to HTTP status codes. Any other gRPC code becomes 500."""
 _BATCH_BYTES: Final = 32 * 1024
-"""A stream writes so much before it waits for its client."""
+"""The bytes that a stream writes before it waits for its client to read them."""
 
 
 class _JsonExchange:
-    """A call in which both sides may send many messages, each as an object of JSON."""
+    """A streaming call in which both sides send their messages as JSON objects."""
 
     def __init__(
         self, request: PlainRequest, limits: CallLimits, method: _Method, first: bytes | None
@@ -135,12 +135,14 @@ class _JsonExchange:
         await self._limits.room(self._request.call)
 
     def close(self) -> None:
-        """No more messages are sent."""
+        """Marks the end of the responses: :meth:`write_all` returns once it has written the queued
+        messages."""
         self._is_over = True
         self._writer.unpark()
 
     async def write_all(self) -> None:
-        """Writes the messages as fast as the client takes them, up to the last."""
+        """Writes the queued messages as fast as the client reads them, until the exchange is closed and none
+        is left."""
         request = self._request
         while self._unwritten or not self._is_over:
             if not self._unwritten:
@@ -155,14 +157,15 @@ class _JsonExchange:
 
 
 class JsonCalls:
-    """Answers requests with JSON by the methods for gRPC."""
+    """Serves JSON requests by calling the handlers of the gRPC methods."""
 
     def __init__(self, unary: Mapping[bytes, Unary], streaming: Mapping[bytes, Streaming]) -> None:
         self._unary: Final = unary
         self._streaming: Final = streaming
 
     def begin(self, link: Link, call: Call, limits: CallLimits) -> Callable[[], Awaitable[None]]:
-        """See :data:`~quorate.shards.frontends.grpc.port.Plain`."""
+        """Accepts a new HTTP request that is not gRPC, and returns the async function that serves it. See
+        :data:`~quorate.shards.frontends.grpc.port.Plain`."""
         return partial(self.serve, PlainRequest(link, call), limits)
 
     async def serve(self, request: PlainRequest, limits: CallLimits) -> None:
@@ -229,7 +232,8 @@ async def _converse(request: PlainRequest, name: str, exchange: _JsonExchange, s
 
 
 async def _as_json(kind: str, message: bytes) -> list[bytes]:
-    """A message as JSON, in parts. The node does other work between them."""
+    """Converts an encoded message of type ``kind`` to JSON, and returns the JSON in parts. Other tasks can
+    run between the parts."""
     writer = JsonWriter(kind, message)
     parts = [writer.next()]
     while not writer.is_done:
@@ -239,7 +243,7 @@ async def _as_json(kind: str, message: bytes) -> list[bytes]:
 
 
 def _fail(request: PlainRequest, failure: Failure) -> None:
-    """Tells the error that ends a stream, as etcd's gateway does."""
+    """Sends the error object that ends a stream, in the format of etcd's gateway."""
     status = _STATUSES.get(failure.code, 500)
     told = {
         "grpc_code": failure.code,

@@ -1,4 +1,5 @@
-"""A request with JSON, as the task that answers it sees it, whatever carries it."""
+"""Gives the task that serves a JSON request one interface to it, whether it arrives over HTTP/1, HTTP/2 or a
+WebSocket."""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ from quorate.shards.frontends.grpc.wire.connection import BODY_BYTES_MAX, Call
 
 
 class PlainRequest:
-    """Reads the body as it is needed, and writes the answer."""
+    """One HTTP request with a JSON body. It reads the body on demand, and writes the response."""
 
     def __init__(self, link: Link, call: Call) -> None:
         self.peer: Final = link.peer(call)
@@ -25,21 +26,23 @@ class PlainRequest:
         self._reader: Final = JsonReader()
         self._has_ended = False
         self._refusal: Failure | None = None
-        """Why the body is dropped: it is too large for an unauthenticated client."""
+        """Set if the body is refused, because it is too large for an unauthenticated client."""
         self._more: Final = trio.lowlevel.ParkingLot()
         self._drain: Final = Drain()
         call.take, call.drained = self.take, self._drain.wake
 
     def take(self, piece: bytes | None, is_end: bool) -> None:
-        """Takes a piece of the body."""
+        """Buffers a received piece of the request body, and wakes the reader. ``is_end`` marks the last
+        piece."""
         self._refusal = self._refusal or self._link.refusal_of_body(self.call)
         self._reader.unread.extend(piece or b"")
         self._has_ended = is_end
         self._more.unpark_all()
 
     async def receive(self, kind: str) -> bytes | None:
-        """Returns the next object of the body as an encoded message; None: there is none. Raises Failure.
-        The object counts towards the connection's limits until the next one is asked for."""
+        """Returns the next JSON object of the body as an encoded message of type ``kind``, or None at the end
+        of the body. Raises Failure. The object counts toward the connection's limits until the next call of
+        this method."""
         reader = self._reader
         self._consumed(self.call.held - len(reader.unread))
         while self._refusal is None:
@@ -51,12 +54,13 @@ class PlainRequest:
                 reader.end()
                 return None
             else:
-                self._consumed(self.call.held - len(reader.unread))  # White space.
+                self._consumed(self.call.held - len(reader.unread))  # Release skipped white space.
                 await self._more.park()
         raise self._refusal
 
     async def skip_rest(self) -> None:
-        """Drops the rest of the body unread. Many clients take no answer before they have sent all."""
+        """Discards the rest of the body. Many clients do not read a response before they have sent their
+        whole request."""
         unread = self._reader.unread
         while True:
             kept = self.call.held - len(unread)
@@ -72,24 +76,24 @@ class PlainRequest:
             self._link.flush()
 
     def reply(self, status: int, parts: list[bytes]) -> None:
-        """Sends the whole answer."""
+        """Sends a complete, non-streaming response."""
         self._carrier.begin_reply(self.call, status, TYPE, sum(map(len, parts)))
         self._carrier.write(self.call, parts)
         self._link.flush()
 
     def tell(self, parts: list[bytes], status: int = 200) -> None:
-        """Sends one of many objects. The first one sets the status."""
+        """Sends one JSON object of a streaming response. ``status`` applies only to the first object."""
         if not self.call.has_begun:
             self._carrier.begin_reply(self.call, status, TYPE, -1)
         if not self.call.is_socket:
             parts = [*parts, b"\n"]
-        if len(parts) <= 4:  # Mostly it is small, and fits into one frame.
+        if len(parts) <= 4:  # Few parts usually mean a small object that fits one frame.
             parts = [b"".join(parts)]
         self._carrier.write(self.call, parts)
         self._link.flush()
 
     async def drained(self) -> None:
-        """Waits until the client has taken everything."""
+        """Waits until all buffered response data has been sent to the client."""
         await self._drain.wait(lambda: self.call.unsent_bytes)
 
     def end(self) -> None:

@@ -1,7 +1,7 @@
 """Sends the answers of one stream of watches in order, as fast as its client reads them.
 
-What the client cannot take yet waits in the stream's backlog, where a compaction does not reach it. A full
-backlog takes no more events: their watches go on from the history later.
+Responses that the client cannot receive yet wait in the stream's backlog, where a compaction does not affect
+them. A full backlog accepts no more events; the affected watches catch up from the history later.
 """
 
 from __future__ import annotations
@@ -20,19 +20,20 @@ from quorate.shards.frontends.etcd.wire.messages import encode
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
 
 BACKLOG_BYTES_MAX: Final = 32 << 20
-"""A backlog with so much, besides the revision that is being sent, takes no further revision."""
+"""A backlog of this size accepts no further revision. The revision that is being sent does not count."""
 ALL_BYTES_MAX: Final = 256 << 20
 BACKLOG_BYTES_MIN: Final = 1 << 20
-"""While all backlogs together have ``ALL_BYTES_MAX``, each has this limit instead."""
+"""The smaller limit that applies to each backlog while all backlogs together hold ``ALL_BYTES_MAX`` or
+more."""
 NOTICES_MAX: Final = 1000
-"""While so many answers without events wait, the client's requests wait, too."""
+"""While this many responses without events are queued, the stream stops reading its client's requests."""
 FRAGMENT_BYTES: Final = 1_500_000
-"""Longer answers are divided for watches that allow it."""
+"""A longer response is split into fragments, if its watch allows that."""
 _ENTRY_BYTES: Final = 256
 
 
 class Backlog:
-    """The answers that wait for one client."""
+    """The queue of responses that are waiting to be sent on one watch stream."""
 
     def __init__(self, exchange: Exchange, feed: Feed, nursery: trio.Nursery) -> None:
         self._exchange: Final = exchange
@@ -41,9 +42,10 @@ class Backlog:
         self._usage: Final = feed.usage
         self._nursery: Final = nursery
         self._steps: Final[deque[Callable[[], Awaitable[None]]]] = deque()
-        """The first one is running."""
+        """The queued send operations. The first one is running."""
         self._loads: Final[OrderedDict[Load, int]] = OrderedDict()
-        """How many steps need each. The first one is being sent."""
+        """For each set of events that is held in memory, the number of queued steps that need it. The first
+        set is being sent."""
         self._bytes = 0
         self._notices = 0
         self._asking: Final = trio.lowlevel.ParkingLot()
@@ -54,7 +56,7 @@ class Backlog:
         return not self._steps and self._exchange.unsent_bytes <= UNREAD_BYTES_MAX
 
     def then(self, step: Callable[[], Awaitable[None]]) -> None:
-        """Runs a step behind those that wait."""
+        """Queues ``step``, to run after all steps that are already queued."""
         self._steps.append(step)
         if len(self._steps) == 1:
             self._nursery.start_soon(self._run)
@@ -67,11 +69,11 @@ class Backlog:
     async def _writable(self, size: int) -> None:
         """Waits until an answer of this size may be sent."""
         await self._slices.spend(1 + size // STEP_BYTES)
-        if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:  # Last, since other streams may take the room.
+        if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:  # Check last: other streams may use up the room.
             await self._exchange.drained()
 
     def close(self) -> None:
-        """Drops everything. The nursery must have ended."""
+        """Drops all queued responses. Call it only after the nursery has exited."""
         for load in list(self._loads):
             self._release(load)
         self._steps.clear()
@@ -88,7 +90,7 @@ class Backlog:
             self.then(partial(self._send_notice, message))
 
     async def room(self) -> None:
-        """Waits while too many answers without events wait."""
+        """Blocks while too many responses without events are queued."""
         while self._notices >= NOTICES_MAX:
             await self._asking.park()
 
@@ -101,7 +103,8 @@ class Backlog:
     # --- Events ---------------------------------------------------------------------------------------
 
     def offer(self, batch: Batch, watch: int, wanted: int, *, is_divided: bool) -> bool:
-        """Sends the ``wanted`` events of a batch to a watch. Returns False if there is no room for them."""
+        """Sends or queues a batch's events for one watch; ``wanted`` selects which events. ``is_divided``
+        allows fragmented responses. Returns False if the backlog is full."""
         if batch.size <= PIECE_BYTES and self.is_clear:
             piece, _ = batch.piece(0, wanted)
             if piece:
