@@ -10,7 +10,8 @@ T = TypeVar("T")
 
 class ProcessLocal(Generic[T]):
     """A value for each process, as ``threading.local`` has one for each thread. A forked child begins without
-    a value. It keeps its parent's out of sight, so that no finalizer touches what the two share.
+    a value. The child keeps a hidden reference to its parent's value, so that no finalizer touches resources
+    that the two processes share.
 
     Any thread may call the methods. They take no lock, which a fork could copy while it is held. They compare
     process ids, because a server that forks in C may skip the hooks of ``os.register_at_fork``.
@@ -22,7 +23,7 @@ class ProcessLocal(Generic[T]):
 
     @property
     def is_inherited(self) -> bool:
-        """Whether this process was forked from the ``creator``."""
+        """Whether this process is a fork of the process that created this object."""
         return os.getpid() != self.creator
 
     def get(self) -> T | None:
@@ -34,5 +35,5 @@ class ProcessLocal(Generic[T]):
         self._values[os.getpid()] = value
 
     def setdefault(self, value: T) -> T:
-        """Returns this process's value, which becomes ``value`` if there is none."""
+        """Returns this process's value. If there is none, stores ``value`` first."""
         return self._values.setdefault(os.getpid(), value)

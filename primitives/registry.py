@@ -19,15 +19,17 @@ class PrimitiveType(NamedTuple):
     state machine ``HighWaterMachine`` in ``machine.py`` beside it."""
 
     name: str
-    """Also the name of its opener on a client and of its command group."""
+    """The type's name. It is also the name of the client's method that opens the type, and of its CLI command
+    group."""
     summary: str
     """The command group's line in ``quorate --help``."""
     exports: tuple[str, ...] = ()
     """The names that ``quorate`` exports from the handle's module besides the handle."""
     command: str = ""
-    """The name of its command group, if it is not the type's."""
+    """The name of the type's CLI command group, if it differs from the type's name."""
     features: str = ""
-    """The text in the table of types after the first paragraph of the handle's docstring."""
+    """Extra text for the type's row in the table of types. It follows the first paragraph of the handle's
+    docstring."""
 
     @property
     def handle(self) -> str:
@@ -36,8 +38,8 @@ class PrimitiveType(NamedTuple):
 
     @property
     def commands(self) -> str:
-        """The name of its command group, and with underscores of the module in
-        ``ops/commands/data/types``."""
+        """The name of the type's CLI command group. With underscores for hyphens, it is also the name of its
+        module in ``ops/commands/data/types``."""
         return self.command or self.name.replace("_", "-")
 
     @property
@@ -185,7 +187,7 @@ TYPES: Final = (
 
 
 def machines() -> dict[int, Machine]:
-    """One state machine of each type, by the type's number, the catalog's included."""
+    """Returns a new state machine of each type, including the catalog, by the type's number."""
     from quorate.primitives.host.partitions.catalog import CatalogMachine
 
     built: dict[int, Machine] = {CatalogMachine.TYPE: CatalogMachine()}
@@ -198,7 +200,7 @@ def machines() -> dict[int, Machine]:
 
 @cache
 def handle(name: str) -> type[Handle]:
-    """The handle's class of the type called ``name``; raises KeyError for an unknown one."""
+    """Returns the handle class of the type called ``name``. Raises KeyError for an unknown type."""
     found = next((found for found in TYPES if found.name == name), None)
     if found is None:
         raise KeyError(name)
@@ -207,7 +209,7 @@ def handle(name: str) -> type[Handle]:
 
 @cache
 def names() -> dict[int, str]:
-    """Names of the types by their numbers."""
+    """Returns the names of the types by their numbers."""
     from quorate.primitives.wire.records import Type
 
     return {number: machine.NAME for number, machine in machines().items() if number > Type.SYSTEM}

@@ -37,14 +37,14 @@ def is_key(key: Any) -> bool:
 
 
 def asks_page(args: list[Any]) -> bool:
-    """Returns whether these can be the arguments ``[after, rows, values]`` of a query for a page. The state
-    machine checks ``after`` itself."""
+    """Returns whether ``args`` are valid as the arguments ``[after, rows, values]`` of a query for a page.
+    The state machine checks ``after`` itself."""
     return len(args) == 3 and within(args[1], 1, PAGE_ROWS_MAX) and type(args[2]) is bool
 
 
 def cut(body: bytes, lengths: list[Any], values_max: int) -> list[bytes] | Result:
-    """Splits ``body`` into values of these lengths. Returns an error result if the lengths do not match the
-    body, the body is too large, or there are more than ``values_max`` values."""
+    """Splits ``body`` into values of the given ``lengths``. Returns an error result if the lengths do not
+    match the body, the body is too large, or there are more than ``values_max`` values."""
     if len(lengths) > values_max or len(body) > VALUE_BYTES_MAX:
         return TOO_LARGE
     if not all(within(length, 1, len(body)) for length in lengths) or sum(lengths) != len(body):

@@ -12,15 +12,16 @@ from quorate.primitives.wire.operations import Operation
 class CheckedMachine(Machine):
     """The base class of new types: ``execute`` and ``read`` get only requests that ``OPERATIONS`` permits.
 
-    The descriptions then decide what a log entry does, so their ranges must not change once released.
+    The descriptions in ``OPERATIONS`` thus decide what a log entry does, so their argument ranges must not
+    change once released.
     """
 
     def execute(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes a command that matches its description."""
+        """Executes a command whose arguments have passed the checks of ``OPERATIONS``."""
         raise NotImplementedError
 
     def read(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers a query that matches its description."""
+        """Answers a query whose arguments have passed the checks of ``OPERATIONS``."""
         raise NotImplementedError
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -1,6 +1,6 @@
 """A gate: deferred commands that wait for the same event, which answers them all.
 
-Latches and barriers use it. The event answers a slice of the waiters, and a timer answers the rest. It
+Latches and barriers use it. The event answers a batch of the waiters, and a timer answers the rest. An event
 answers only the commands that wait at that moment; later ones wait for the next event.
 """
 
@@ -16,7 +16,7 @@ from quorate.primitives.replicated.machine import Context, Result, View
 from quorate.primitives.wire.records import U64
 
 GATE_TABLES: Final = 3
-"""The number of tables that a gate takes."""
+"""The number of tables that a gate uses."""
 PASSED: Final = struct.Struct(">QI")
 """The answer to a waiter: its ticket, which is the revision of its command, and its index among the waiters
 that the same event released."""
@@ -69,18 +69,18 @@ class Gate:
             self._answer(ctx, code, state.opened, ctx.revision, 0)
 
     def timer(self, ctx: Context, payload: bytes) -> None:
-        """Continues to answer waiters."""
+        """Handles the gate's timer: answers the next batch of the waiters for which the gate has opened."""
         code, after, last, number = _REST.unpack_from(payload, len(self._timer))
         self._answer(ctx, code, after, last, number)
 
     def drop(self, ctx: Context, session: int) -> tuple[list[int], bool]:
-        """Removes a slice of an ended session's waiters. Returns the tickets of those for which the gate had
-        not opened, and whether no waiter is left."""
+        """Removes a batch of an ended session's waiters. Returns a pair: the tickets of the removed waiters
+        for which the gate had not opened, and whether the session has no waiter left."""
         entries = self._line.drop(ctx, session)
         return self._forget(ctx, entries), len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes) -> int:
-        """Removes a waiter. Returns its ticket, or 0 if it is not here."""
+        """Removes a waiter. Returns its ticket, or 0 if it is not waiting at this gate."""
         entry = self._line.withdraw(ctx, waiter)
         if entry is None:
             return 0
@@ -88,8 +88,8 @@ class Gate:
         return int(U64.unpack(entry.place)[0])
 
     def _answer(self, ctx: Context, code: int, after: int, last: int, number: int) -> None:
-        """Answers a slice of the waiters with ``after < ticket <= last``, and arms a timer for the rest.
-        Waiters of an earlier event may still be in the line; they get that event's code and indexes."""
+        """Answers a batch of the waiters with ``after < ticket <= last``, and arms a timer for the rest.
+        Waiters of an earlier event may still be in the queue; they get that event's code and indexes."""
         start, end = U64.pack(after + 1), U64.pack(last + 1)
         for _ in range(SLICE_WAITERS):
             entry = self._line.first(ctx, start, end)

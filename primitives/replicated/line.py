@@ -1,7 +1,7 @@
-"""A line of deferred commands that wait for something, in two tables of a partition.
+"""A queue of deferred commands that wait for something, in two tables of a partition.
 
-A waiter's *place* is the key that orders it in the line. One table maps places to waiters, the other waiters
-to places. A waiter begins with the number of its session, so the waiters of an ended session are found
+A waiter's *place* is the key that orders it in the queue. One table maps places to waiters, the other waiters
+to places. A waiter's id begins with the number of its session, so the waiters of an ended session are found
 quickly. Each waiter counts as a hold of its session.
 """
 
@@ -15,15 +15,15 @@ from quorate.primitives.replicated.machine import Context, View
 from quorate.primitives.wire.records import U64
 
 WAITER_BYTES: Final = 18
-"""The length of a waiter, as ``Context.defer`` returns it."""
+"""The length of a waiter's id, as ``Context.defer`` returns it."""
 SLICE_WAITERS: Final = 100
 """The number of an ended session's waiters that one command removes or skips."""
 WAITERS_MAX: Final = 100_000
-"""A line with this many waiters refuses more with OVERLOADED."""
+"""A wait queue with this many waiters refuses further ones with OVERLOADED."""
 
 
 class LineEntry(NamedTuple):
-    """A waiter in a line."""
+    """A waiter in a wait queue."""
 
     place: bytes
     waiter: bytes
@@ -32,17 +32,18 @@ class LineEntry(NamedTuple):
 
     @property
     def session(self) -> int:
-        """The number of its session, which may have ended."""
+        """The number of the waiter's session, which may have ended."""
         return int(U64.unpack_from(self.waiter)[0])
 
     @property
     def sequence(self) -> int:
-        """The sequence of the command that waits."""
+        """The sequence number of the waiting command."""
         return int(U64.unpack_from(self.waiter, WAITER_BYTES - U64.size)[0])
 
 
 class Line:
-    """A line in the tables ``first`` and ``first + 1`` of a partition."""
+    """An ordered queue of deferred commands, stored in the tables ``first_table`` and ``first_table + 1`` of
+    a partition."""
 
     __slots__ = ("_entries_table", "_places_table")
 
@@ -51,7 +52,8 @@ class Line:
         self._places_table: Final = first + 1
 
     def join(self, ctx: Context, place: bytes, load: bytes = b"") -> None:
-        """Defers the reply to the current command, which waits at ``place``. The place must be free."""
+        """Adds the current command to the queue at the key ``place``, which must be free, and defers its
+        reply."""
         ctx.hold()
         waiter = ctx.defer()
         ctx.table(self._entries_table).put(place, waiter + load)
@@ -75,8 +77,8 @@ class Line:
         return None if found is None else _line_entry(*found)
 
     def remove(self, ctx: Context, entry: LineEntry) -> None:
-        """Removes a waiter from the line. Its hold on the session stays: the caller releases it, or keeps it
-        for what the waiter is granted."""
+        """Removes a waiter from the queue. Its hold on the session stays: the caller either releases the
+        hold, or keeps it for the grant that the waiter receives."""
         ctx.table(self._entries_table).delete(entry.place)
         ctx.table(self._places_table).delete(entry.waiter)
 
@@ -86,7 +88,8 @@ class Line:
             yield _line_entry(found, row)
 
     def withdraw(self, ctx: Context, waiter: bytes) -> LineEntry | None:
-        """Removes a waiter and its hold on the session. Returns None if it is not in the line."""
+        """Removes a waiter and its hold on the session. Returns the removed entry, or None if the waiter is
+        not in the queue."""
         place = ctx.table(self._places_table).get(waiter)
         entry = None if place is None else self.at(ctx, place)
         if entry is not None:

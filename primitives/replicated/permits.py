@@ -1,4 +1,4 @@
-"""Permits that sessions hold, and the line of requests for them, for semaphores and read-write locks.
+"""Permits that sessions hold, and the queue of requests for them, for semaphores and read-write locks.
 
 A partition has a number of permits. A grant takes some of them, until it is released or its session ends.
 Requests are served in the order in which they came, so later small requests do not overtake a large one.
@@ -24,7 +24,7 @@ from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
 
 SLICE_GRANTS: Final = 100
-"""The number of grants that one command makes, or removes for an ended session."""
+"""The maximum number of grants that one command makes, or removes for an ended session."""
 GRANTS_A_REVISION: Final = 256
 """A token is ``revision * GRANTS_A_REVISION + index``, from the granting command's revision and the grant's
 index in that command."""
@@ -50,9 +50,9 @@ class PermitsState(NamedTuple):
     """The number of granted permits, which may include those of ended sessions. It can exceed the limit after
     the limit was lowered."""
     served: int = 0
-    """The ticket of the last request that left the head of the line."""
+    """The ticket (command revision) of the last request that left the head of the wait queue."""
     waiting: int = 0
-    """The number of requests in the line, including those of ended sessions."""
+    """The number of requests in the wait queue, including those of ended sessions."""
 
     @property
     def free(self) -> int:
@@ -73,13 +73,13 @@ class Permits:
         self._sessions_table: Final = 2
         """Session → the permits of all its grants."""
         self._line: Final = Line(3)
-        """The waiting requests. A request's place is its ticket, the revision of its command. Its load is the
-        number of permits that it wants."""
+        """The waiting requests. Each is ordered by its ticket, which is the revision of its command, and
+        stores the number of permits that it wants."""
 
     def acquire(self, ctx: Context, permits: int, *, wait: bool) -> Result:
         """Takes permits and answers with the 8-byte token. If too few are free, or other requests wait, it
-        defers the reply with ``wait`` and answers CONDITION without. A request for more than the limit always
-        gets CONDITION."""
+        defers the reply if ``wait`` is set, and otherwise answers CONDITION. A request for more than the
+        limit always gets CONDITION."""
         state = self.state(ctx)
         if not state.waiting:
             if permits > state.free:
@@ -129,8 +129,8 @@ class Permits:
         self.serve(ctx, self.state(ctx)._replace(limit=limit))
 
     def serve(self, ctx: Context, state: PermitsState, looks: int = SLICE_GRANTS) -> None:
-        """Grants permits to the requests at the head of the line while enough are free, and saves the state.
-        It handles at most ``looks`` requests, and arms a timer for the rest."""
+        """Grants permits to the requests at the head of the wait queue while enough are free, and saves the
+        state. It handles at most ``requests_max`` requests, and arms a timer for the rest."""
         if not ctx.use():
             self._save(ctx, state)
             return
@@ -158,7 +158,7 @@ class Permits:
         self._save(ctx, state)
 
     def session_ended(self, ctx: Context, session: int) -> bool:
-        """Frees all permits of a session, and removes a slice of its grants and requests. Returns whether
+        """Frees all permits of a session, and removes a batch of its grants and requests. Returns whether
         nothing is left."""
         state = self._free(ctx, self.state(ctx), session)
         grants = ctx.table(self._grants_table)
@@ -170,7 +170,8 @@ class Permits:
         return len(found) < SLICE_GRANTS and len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
-        """Removes a request, or releases what it was granted. Does nothing if it is neither."""
+        """Removes a waiting request, or releases the permits that it was granted. Does nothing if the request
+        neither waits nor holds permits."""
         if granted is not None:
             if len(granted) == U64.size:
                 self.release(ctx, U64.unpack_from(waiter)[0], U64.unpack(granted)[0])
@@ -185,7 +186,7 @@ class Permits:
         return self.state(view).waiting > 0 or permits > self.free(view)
 
     def keeper(self, view: View) -> int | None:
-        """See :meth:`Machine.keeper`."""
+        """Returns the session of any grant, for which a deletion must wait, or None if there is no grant."""
         for key, _ in view.view(self._grants_table).scan():
             return int(U64.unpack_from(key)[0])
         return None
@@ -270,7 +271,8 @@ class Permits:
         return state._replace(taken=state.taken - U64.unpack(row)[0])
 
     def _reclaim(self, ctx: Context, state: PermitsState) -> PermitsState:
-        """Frees the permits of sessions that have ended, up to a slice of them."""
+        """Frees the permits of sessions that have ended, for at most ``SLICE_GRANTS`` sessions. Returns the
+        new state."""
         before, freed = state, 0
         for session in ctx.ended() if state.taken else []:
             after = self._free(ctx, state, session)

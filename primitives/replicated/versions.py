@@ -27,31 +27,36 @@ from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.records import U32, U64
 
 META: Final = 0
-"""Name → one of a few single rows; see ``_COMPACTED`` and the names after it."""
+"""The table of single named rows, such as ``_COMPACTED`` and ``_REMOVALS``."""
 ENTRIES: Final = 1
-"""Key → the event id (10 bytes) and the type's head."""
+"""The table of current entries. It maps a key to the event id (10 bytes) and the head, whose format the type
+defines."""
 VERSIONS: Final = 2
-"""*Place* (see :func:`_place`) and revision → the revision at which the version ended (8 bytes), then the row
-as it was in ``ENTRIES``."""
+"""The table of previous versions. A row's key is the escaped key (see :func:`_place`) and the version's
+revision. Its value is the revision at which the version ended (8 bytes), then the row as it was in
+``ENTRIES``."""
 ENDED: Final = 3
-"""The revision at which a version ended, its place and its own revision → one byte if compaction must release
-the version's value, because no event names it as ``previous``; otherwise nothing."""
+"""The table that indexes versions by their end, for compaction. A row's key is the revision at which a
+version ended, its escaped key and its own revision. Its value is one byte if compaction must release the
+version's value, because no event names it as ``previous``; otherwise it is empty."""
 MARKS: Final = 4
-"""Log time → the revision at that time."""
+"""The table that maps a log time to the revision at that time, for automatic compaction."""
 ATTACHED: Final = 5
-"""Lease and key → nothing."""
+"""The table that indexes keys by their lease. A row's key is the lease's id and the entry's key. Its value is
+empty."""
 
 RANGE_REMOVED: Final = 16
-"""The kind of the event for a removal. Its value has a head, the length of the range's start (4 bytes), the
-start and the end."""
+"""The kind of the event for a removal (a range tombstone). Its value has a head, the length of the range's
+start (4 bytes), the start and the end."""
 SINGLE_REMOVALS_MAX: Final = 8
-"""A range with up to this many entries is deleted entry by entry, a larger one by a removal."""
+"""A range with up to this many entries is deleted entry by entry, a larger one by a removal (a range
+tombstone)."""
 REMOVALS_MAX: Final = 16
-"""The number of removals that may wait for their cleanup at the same time."""
+"""The maximum number of removals (range tombstones) that may wait for their cleanup at the same time."""
 SLICE_ROWS: Final = 100
-"""The number of entries or versions that one slice removes."""
+"""The maximum number of entries or versions that one cleanup command removes."""
 PASSED_MAX: Final = 2000
-"""The number of entries that one slice scans."""
+"""The maximum number of entries that one cleanup command scans."""
 MARK_ROWS: Final = 500
 MARKS_MAX: Final = 10
 """A query ends early after it has skipped about ``MARKS_MAX * MARK_ROWS`` rows that are invisible at its
@@ -61,24 +66,25 @@ VERSIONS_PASSED_MAX: Final = 16
 EVENT_ID_BYTES: Final = 10
 
 _COMPACTED: Final = b"compacted"
-"""The oldest revision that can be read."""
+"""The key of the ``META`` row with the oldest revision that can be read."""
 LOST: Final = b"lost"
-"""The revisions that were lost when the cluster was restored from a backup, or recovered. Nothing else writes
-the row; see :func:`add_lost`."""
+"""The key of the ``META`` row with the revisions that were lost when the cluster was restored from a backup,
+or recovered. Only a restore or a recovery writes this row; see :func:`add_lost`."""
 _REMOVALS: Final = b"removals"
-"""The removals whose rows are not cleaned up yet, oldest first."""
+"""The key of the ``META`` row with the removals (range tombstones) whose rows are not cleaned up yet, oldest
+first."""
 _REMOVAL: Final = struct.Struct(">10sHH")
 """A removal's event id, and the lengths of its start and end, which follow."""
 _KEEP: Final = b"keep"
-"""How long versions are kept, in ms."""
+"""The key of the ``META`` row with the retention period of versions, in ms."""
 _MARKING: Final = b"marking"
-"""Exists while the timer for the next row of ``MARKS`` is armed."""
+"""The key of a ``META`` row that exists while the timer for the next row of ``MARKS`` is armed."""
 _MARKS_PER_PERIOD: Final = 8
 """The number of marks in one retention period."""
 _MARK_MS_MIN: Final = 1000
 _NO_LEASE: Final = bytes(8)
 _BEHIND_VERSIONS: Final = b"\xff" * 9
-"""Appended to a place, it sorts after all versions of that place and before the next place."""
+"""A suffix for an escaped key. The result sorts after all versions of that key, and before the next key."""
 _COMPACT: Final = b"\x00"
 _REMOVE: Final = b"\x01"
 _MARK: Final = b"\x02"
@@ -88,7 +94,8 @@ Row = tuple[bytes, bytes]
 
 
 class Busy(Exception):
-    """A command would scan too many rows, or too many removals wait for their cleanup."""
+    """Raised when a command would scan too many rows, or when too many removals (range tombstones) wait for
+    their cleanup."""
 
 
 class Passing:
@@ -126,7 +133,8 @@ def compacted(view: View) -> int:
 def add_lost(row: bytes, last: int, first: int) -> bytes:
     """Returns the row ``LOST`` with one more gap: the revisions between ``last``, the last one that survived,
     and ``first``, with which the cluster continues."""
-    if row and U64.unpack_from(row, len(row) - 8)[0] >= last:  # An interrupted recovery is repeated.
+    # This repeats an interrupted recovery, so extend the last gap.
+    if row and U64.unpack_from(row, len(row) - 8)[0] >= last:
         return row[:-8] + U64.pack(first)
     return row + U64.pack(last) + U64.pack(first)
 
@@ -173,7 +181,8 @@ def value_of(view: View, row: bytes) -> bytes:
 
 
 def find(view: View, key: bytes, revision: int = 0) -> bytes | None:
-    """Returns the entry's row at a revision (0: now), or None."""
+    """Returns the entry's row at ``revision``, or its current row if ``revision`` is 0. Returns None if the
+    entry did not exist then."""
     row = view.view(ENTRIES).get(key)
     if row is not None and (not revision or revision_of(row) <= revision):
         return row if _holds(_removals(view), key, row, revision) else None
@@ -189,9 +198,10 @@ def between(
     reverse: bool = False,
     passing: Passing | None = None,
 ) -> Iterator[Row]:
-    """Iterates over the entries with ``start <= key < end`` at ``revision`` (0: now), in order or reversed.
-    An empty ``end`` is open. Without ``passing``, it also yields a key with an empty row after every
-    ``MARK_ROWS`` skipped rows, so that :class:`Bounded` can stop there."""
+    """Iterates over the entries with ``start <= key < end`` at ``revision`` (0 for the current state), in
+    order or reversed. An empty ``end`` means no upper bound. Without the scan budget ``passing``, it also
+    yields a key with an empty row after every ``MARK_ROWS`` skipped rows, so that :class:`Bounded` can stop
+    there."""
     now = _held(view, start, end, revision, reverse, passing)
     if not revision:
         return now
@@ -214,7 +224,8 @@ class Bounded:
         left = MARKS_MAX
         last = b""
         for key, row in self._rows:
-            if last and key != last:  # Both tables may have the key.
+            # Stop only at the next key: both ENTRIES and VERSIONS may have a row for this one.
+            if last and key != last:
                 self.reached = last
                 return
             if row:
@@ -280,7 +291,8 @@ def _former(
 
 
 def _version(view: View, place: bytes, revision: int) -> bytes | None:
-    """Returns the row of ``VERSIONS`` for ``place`` that is visible at ``revision``, or None."""
+    """Returns the version of a key that is visible at ``revision``, from ``VERSIONS``, or None. ``place`` is
+    the escaped key, from :func:`_place`."""
     for _, version in view.view(VERSIONS).scan(place, place + U64.pack(revision + 1), reverse=True):
         return version[8:] if revision < revision_of(version) else None
     return None
@@ -343,7 +355,8 @@ def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
 
 
 def _holds(removals: list[_Removal], key: bytes, row: bytes, revision: int) -> bool:
-    """Returns whether no removal had deleted the entry by ``revision`` (0: now)."""
+    """Returns whether the entry still exists at ``revision`` (0 for the current state) despite ``removals``,
+    the range tombstones."""
     if not removals:
         return True
     ended = _ended(removals, key, row)
@@ -383,8 +396,9 @@ def delete(ctx: Context, key: bytes, row: bytes, kind: int = EventKind.REMOVED, 
 
 
 def delete_between(ctx: Context, start: bytes, end: bytes, passing: Passing, head: bytes) -> bool:
-    """Deletes the entries with ``start <= key < end``, and returns whether there were any. If they are many,
-    it stores a removal, whose event gets ``head``. Raises :class:`Busy`."""
+    """Deletes the entries with ``start <= key < end``, and returns whether there were any. If there are more
+    than ``SINGLE_REMOVALS_MAX``, it stores a removal (a range tombstone), whose event gets ``head``. Raises
+    :class:`Busy`."""
     few = list(islice(between(ctx, start, end, passing=passing), SINGLE_REMOVALS_MAX + 1))
     if len(few) <= SINGLE_REMOVALS_MAX:
         for key, row in few:
@@ -395,8 +409,9 @@ def delete_between(ctx: Context, start: bytes, end: bytes, passing: Passing, hea
 
 
 def delete_at_once(ctx: Context, start: bytes, end: bytes, head: bytes, most: int = REMOVALS_MAX) -> None:
-    """Removes the entries from ``start`` to before ``end`` (empty: to the last), however many there are.
-    Raises :class:`Busy` if ``most`` removals are still being cleaned up."""
+    """Removes all entries with ``start <= key < end`` in one step, by storing a removal (a range tombstone).
+    An empty ``end`` means no upper bound. Raises :class:`Busy` if ``most`` removals are still being cleaned
+    up."""
     removals = _removals(ctx)
     if len(removals) >= most:
         raise Busy
@@ -406,13 +421,13 @@ def delete_at_once(ctx: Context, start: bytes, end: bytes, head: bytes, most: in
 
 
 def cleaning(view: View) -> int:
-    """Returns the number of removals whose rows are not cleaned up yet."""
+    """Returns the number of removals (range tombstones) whose rows are not cleaned up yet."""
     return len(_removals(view))
 
 
 def claim(ctx: Context, key: bytes) -> bytes | None:
-    """Returns the row of an entry that a command will change, or None. If a removal covers the row, this
-    cleans it up first."""
+    """Returns the row of an entry that a command will change, or None. If a removal (a range tombstone)
+    covers the row, this cleans the row up and returns None."""
     row = ctx.table(ENTRIES).get(key)
     if row is not None:
         ended = _ended(_removals(ctx), key, row)
@@ -425,8 +440,8 @@ def claim(ctx: Context, key: bytes) -> bytes | None:
 
 def _end(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bool) -> None:
     """Moves the row of an entry that ended at ``revision`` to ``VERSIONS``, unless no client can read it any
-    more. The caller deletes or overwrites it in ``ENTRIES``. ``is_replaced``: an event names the value as
-    ``previous``, so the history releases it."""
+    more. The caller deletes or overwrites it in ``ENTRIES``. ``is_replaced`` means that an event names the
+    value as ``previous``, so that the history releases the value."""
     lease = lease_of(row)
     if lease != _NO_LEASE:
         ctx.table(ATTACHED).delete(lease + key)
@@ -445,7 +460,7 @@ def _end(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bo
 
 
 def compact(ctx: Context, revision: int, *, keeps_events: bool = False) -> None:
-    """Removes, in slices, the versions that ended by ``revision`` and the events up to it. With
+    """Removes, in batches, the versions that ended by ``revision`` and the events up to it. With
     ``keeps_events``, the events of that revision itself stay, without the values that they replaced."""
     if revision > compacted(ctx):
         ctx.table(META).put(_COMPACTED, U64.pack(revision))
@@ -520,7 +535,8 @@ def _remove_versions(ctx: Context) -> None:
 
 
 def _remove_range(ctx: Context, event_id: bytes) -> None:
-    """Cleans up a slice of the rows that a removal covers, and drops the removal when it is done."""
+    """Cleans up a batch of the rows that a removal (a range tombstone) covers, and drops the removal once no
+    row is left."""
     removals = _removals(ctx)
     found: list[tuple[bytes, bytes, int]] = []
     left: list[_Removal] = []

@@ -1,11 +1,11 @@
-"""All code of the client that relies on what CPython, trio and anyio do not promise.
+"""All of the client's code that relies on undocumented behaviour of CPython, trio and anyio.
 
 Most such uses are optional *refinements*. A ``with`` statement in a function or coroutine needs none. Ask
-``checks.works`` before you call into a refinement, and have a way that needs only documented APIs.
+``checks.works`` before you call into a refinement, and provide a fallback that needs only documented APIs.
 
-- ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement calls
+- ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement is calling
 - ``cancelling.py``: cancels a task through private attributes of trio and anyio
-- ``interrupting.py``: notices what a signal's handler has cut short
+- ``interrupting.py``: detects code that a signal handler has interrupted
 - ``swallowing.py``: notices a cancellation that a task group or ``wait_for`` has dropped
 - ``exiting.py``: runs a function after all ``atexit`` handlers
 - ``tls_objects.py``: reaches the certificate chain of a TLS connection; it has no fallback

@@ -1,8 +1,8 @@
-"""Cancels a task that has entered no cancel scope for it.
+"""Cancels a block of code in a task, although the task has entered no cancel scope for that block.
 
 trio does not offer that, so this module uses its private attributes. Only blocks in async generators and on
-exit stacks depend on them: see ``handles/blocks.py``. asyncio has ``Task.cancel``. There, private attributes
-only serve to respect anyio's shields, and to notice a swallowed cancellation.
+exit stacks depend on them: see ``handles/blocks.py``. asyncio has ``Task.cancel``. On asyncio, private
+attributes only serve to respect anyio's shields, and to notice a swallowed cancellation.
 """
 
 from __future__ import annotations
@@ -19,32 +19,36 @@ from quorate.primitives.runtime.swallowing import after_step, is_being_cancelled
 
 
 class Canceller(Protocol):
-    """Cancels what a task does inside a block. Shields that the task entered inside the block hold."""
+    """Cancels the work that a task does inside a ``with`` block. Shields that the task entered inside the
+    block still protect it."""
 
     def cancel(self, task: Any) -> bool:
-        """Cancels ``task``. Call it again from time to time. Returns False if the task has ended."""
+        """Cancels ``task``. Call this method again periodically. Returns False if the task has ended."""
 
     @property
     def is_spent(self) -> bool:
-        """Whether the task has got its one cancellation, so that :meth:`cancel` does no more."""
+        """Whether the task has already received its single cancellation, so that further calls of
+        :meth:`cancel` have no effect."""
 
     def repeat(self) -> None:
-        """Lets :meth:`cancel` cancel the task once more."""
+        """Allows :meth:`cancel` to cancel the task once more."""
 
     def after_step(self, task: Any, call: Callable[..., object]) -> None:
-        """Calls ``call`` when ``task`` waits the next time, if the cancellation cannot reach it now."""
+        """Schedules ``call`` for the next time that ``task`` suspends. Use it when the cancellation cannot
+        reach the task now."""
 
     def withdraw(self) -> bool:
         """Stops cancelling. Returns whether the running task was cancelled, and by nothing else."""
 
 
 def trio_canceller(task: Any) -> Canceller:
-    """Returns a canceller for the block that a task of trio enters now."""
+    """Returns a canceller for the block that the trio task ``task`` is entering."""
     return _OnTrio(task)
 
 
 class _OnTrio:
-    """Inserts a cancelled scope between the scopes that are older than the block and those that are newer."""
+    """Cancels a block in a trio task. It inserts a cancelled scope between the scopes that were entered
+    before the block and those entered inside it."""
 
     is_spent = False  # A cancelled scope cancels every wait.
 
@@ -73,10 +77,10 @@ class _OnTrio:
         return True
 
     def repeat(self) -> None:
-        """It never stops."""
+        """Does nothing: trio's cancelled scope keeps cancelling until it is withdrawn."""
 
     def after_step(self, task: Any, call: Callable[..., object]) -> None:
-        """trio delivers it when a shield ends."""
+        """Does nothing: trio itself delivers the cancellation when a shield ends."""
 
     def withdraw(self) -> bool:
         task, inserted, self._task, self._inserted = self._task, self._inserted, None, None
@@ -92,7 +96,7 @@ class _OnTrio:
 
 
 def _statuses(task: Any) -> Iterator[Any]:
-    """The states of the cancel scopes around a task of trio, from the innermost on."""
+    """Yields the cancel statuses of the scopes around a trio task, innermost first."""
     status = task._cancel_status
     while status is not None:
         yield status
@@ -100,17 +104,19 @@ def _statuses(task: Any) -> Iterator[Any]:
 
 
 class AsyncioCanceller:
-    """Cancels once, as ``asyncio.timeout`` does, but not inside a shield of anyio that it sees."""
+    """Cancels a block in an asyncio task once, as ``asyncio.timeout`` does. It does not cancel inside an
+    anyio shield, if it can detect shields."""
 
     def __init__(self, task: Any, *, sees_shields: bool, sees_swallowing: bool) -> None:
-        """``task`` enters the block now. Without the two refinements, it uses only documented APIs."""
+        """Creates a canceller for the block that ``task`` is entering. If ``sees_shields`` and
+        ``sees_swallowing`` are both false, the canceller uses only documented APIs."""
         self._sees_shields: Final = sees_shields
         self._sees_swallowing: Final = sees_swallowing
         self._older: Final = list(scopes_of_anyio(task)) if sees_shields else []
         self._task: Any = None
         self._requests = 0
         self._others: int = task.cancelling()
-        """The requests to cancel the task that are older than the block."""
+        """The number of requests to cancel the task that were made before the block began."""
         self._first = id(task)
         self.is_spent = False
 
@@ -119,7 +125,8 @@ class AsyncioCanceller:
             self.withdraw()
             self._task = task
         sharers = _sharers.setdefault(task, [])
-        if sharers and self not in sharers:  # Another block is lost, too. Its cleanup has begun.
+        # The task was already cancelled for another block, and its cleanup has begun.
+        if sharers and self not in sharers:
             sharers.append(self)
             self.is_spent = True
         if not self.is_spent and self._can_reach(task) and not task.done():
@@ -148,8 +155,10 @@ class AsyncioCanceller:
             self._follow(task, swallower)
 
     def _can_reach(self, task: Any) -> bool:
-        """The running task would get the cancellation at its next wait, which may come after the block. A
-        cancelled scope of anyio could take it for its own, and end it."""
+        """Returns whether ``task`` can safely be cancelled now. The running task cannot: it would get the
+        cancellation at its next wait, which may come after the block. Nor can a task in an anyio scope inside
+        the block that is shielded or already cancelled. A cancelled scope could mistake the cancellation for
+        its own, and swallow it."""
         scopes = scopes_of_anyio(task) if self._sees_shields else ()
         inner = [scope for scope in scopes if scope not in self._older]
         return task is not current_task() and not any(scope.shield or scope.cancel_called for scope in inner)
@@ -168,7 +177,8 @@ class AsyncioCanceller:
         sharers = [] if task is None else _sharers.get(task, [])
         if self in sharers:
             sharers.remove(self)
-            if sharers:  # The cancellation goes on, up to the outermost block that is lost.
+            # The cancellation continues up to the outermost block for which the task was cancelled.
+            if sharers:
                 sharers[0]._requests += requests
                 return False
         for _ in range(requests):
@@ -178,11 +188,12 @@ class AsyncioCanceller:
 
 
 _sharers: Final[WeakKeyDictionary[Any, list[AsyncioCanceller]]] = WeakKeyDictionary()
-"""By task of asyncio: the blocks for which it was cancelled, and which it has not left yet."""
+"""For each asyncio task: the cancellers of the blocks for which it was cancelled, and which it has not left
+yet."""
 
 
 def scopes_of_anyio(task: Any) -> Iterator[Any]:
-    """The cancel scopes of anyio around a task of asyncio, from the innermost on."""
+    """Yields the anyio cancel scopes around an asyncio task, innermost first."""
     backend = sys.modules.get("anyio._backends._asyncio")
     state = None if backend is None else backend._task_states.get(task)
     scope = None if state is None else state.cancel_scope

@@ -1,7 +1,9 @@
-"""Tries out each refinement once, before the client relies on it.
+"""Tests each refinement (a feature that relies on private details of Python, trio or anyio) once, before the
+client uses it.
 
-A ``check_`` function raises UnsupportedRuntime, which says what the client cannot do. Code that can go on
-without the refinement asks :func:`works`. Code that cannot lets the error refuse the block.
+A ``check_`` function raises UnsupportedRuntime, which says what the client cannot do. Code that has a
+fallback for the refinement asks :func:`works`. Code without a fallback lets the error propagate, so that the
+block is not entered.
 """
 
 from __future__ import annotations
@@ -31,17 +33,20 @@ _logs: Final[list[Callable[[str], None]]] = []
 
 
 class UnsupportedRuntime(QuorateError):
-    """A refinement does not work with these versions of Python, trio or anyio."""
+    """A feature that relies on private details of Python, trio or anyio does not work with the installed
+    versions."""
 
 
 def log_failed_checks(warn: Callable[[str], None]) -> None:
-    """Gives :func:`works` the client's log, since this layer does no output itself."""
+    """Registers ``warn`` as a function with which :func:`works` logs failed checks. This package does no
+    output itself."""
     _logs.append(warn)
 
 
 @cache
 def works(check: Callable[[], None]) -> bool:
-    """Whether a refinement passes its check. Logs a failure once."""
+    """Returns whether ``check`` passes, so that the feature which it tests can be used. Logs a failure
+    once."""
     if _are_off():
         return False
     try:
@@ -57,30 +62,34 @@ def works(check: Callable[[], None]) -> bool:
 
 @cache
 def check_frames() -> None:
-    """Bytecode tells a ``with`` statement from a call by hand."""
+    """Checks that bytecode can distinguish a ``with`` statement from an explicit call of its methods. Raises
+    UnsupportedRuntime if not."""
     what = "tell which of a handle's blocks a call of `__exit__` or `__aexit__` by hand leaves"
     _check(_statements_are_understood, what, "enter the grant instead of the handle")
 
 
 def check_stacks() -> None:
-    """An exit stack's private callbacks identify it."""
+    """Checks that an exit stack can be identified by its private list of callbacks. Raises UnsupportedRuntime
+    if not."""
     what = "tell which of a handle's blocks an exit stack leaves after `pop_all`"
     _check(_stacks_are_followed, what, "enter the grant instead of the handle")
 
 
 @cache
 def check_generators() -> None:
-    """Bytecode and the garbage collector tell which task waits in an async generator."""
+    """Checks that bytecode and the garbage collector show which task waits in an async generator. Raises
+    UnsupportedRuntime if not."""
     _check(_generators_are_understood, "cancel a block in an async generator", _IN_A_COROUTINE)
 
 
 def check_trio() -> None:
-    """A scope can be inserted into trio's private tree of cancel scopes. Call it in a task of trio."""
+    """Checks that a scope can be inserted into trio's private tree of cancel scopes. Call it in a trio
+    task."""
     _check_cancelling(frames.running_trio())
 
 
 def check_anyio() -> None:
-    """anyio's private state shows the shields around a task. Call it in a task of asyncio."""
+    """Checks that anyio's private state shows the shields around a task. Call it in an asyncio task."""
     _check_cancelling(None)
 
 
@@ -95,7 +104,8 @@ def _check_cancelling(trio: Any) -> None:
 
 
 def check_swallowing() -> None:
-    """Private fields and the garbage collector show a dropped cancellation. Call it in a task of asyncio."""
+    """Checks that private fields and the garbage collector reveal a swallowed cancellation. Call it in an
+    asyncio task."""
     _check(
         lambda: _cleanups_are_seen() and _groups_are_seen() and _fields_exist(),
         "repeat a cancellation that a task group or `wait_for` drops, until one session timeout later",
@@ -105,18 +115,21 @@ def check_swallowing() -> None:
 
 
 def check_wait_for() -> None:
-    """On Python 3.11, private callbacks tell for which task ``wait_for`` calls. Call it under asyncio."""
+    """Checks that, on Python 3.11, private callbacks show which task waits in ``wait_for``. Call it under
+    asyncio."""
     _check(_wait_for_is_followed, "tell for which task `asyncio.wait_for` calls", "use `asyncio.timeout`")
 
 
 def check_interrupts() -> None:
-    """A finalizer notices the end of a ``with`` statement."""
+    """Checks that a finalizer can detect the end of a ``with`` statement. Raises UnsupportedRuntime if
+    not."""
     what = "release a grant if a signal's handler raises just as its `with` block ends"
     _check(_ends_are_noticed, what, "close the client after such an error")
 
 
 def check_futures() -> None:
-    """The stack shows whether a signal's handler has interrupted a future."""
+    """Checks that the stack can show whether a signal handler has interrupted a future's code. Raises
+    UnsupportedRuntime if not."""
     what = "detect the deadlock of a signal's handler that has interrupted a future"
     _check(lambda: hasattr(Future, "_invoke_callbacks"), what, "make no calls in handlers")
 
@@ -134,7 +147,7 @@ def _check(holds: Callable[[], bool], what: str, remedy: str, package: str | Non
             return
     except Exception as error:
         cause = error
-    from importlib.metadata import PackageNotFoundError, version  # It is slow to load.
+    from importlib.metadata import PackageNotFoundError, version  # Imported here because it is slow to load.
 
     used = f"{platform.python_implementation()} {platform.python_version()}"
     if package is not None:
@@ -146,7 +159,8 @@ def _check(holds: Callable[[], bool], what: str, remedy: str, package: str | Non
 
 
 class _Witness:
-    """Notes for each of its calls whether the caller seems to enter a block, and to leave one."""
+    """A context manager for tests of the bytecode analysis. For each call, it records whether the caller
+    appears to be entering a block, and whether it appears to be leaving one."""
 
     def __init__(self) -> None:
         self.seen: list[tuple[bool, bool]] = []
@@ -287,7 +301,8 @@ def _groups_are_seen() -> bool:
 
 
 def _fields_exist() -> bool:
-    """Whether each private field that ``swallowing.py`` reads is there, also those with a default."""
+    """Returns whether every private field that ``swallowing.py`` reads exists, including those that it reads
+    with a default."""
     asyncio = sys.modules["asyncio"]
     fields = [
         (frames.current_task(), ["_must_cancel", "_fut_waiter"]),
@@ -303,7 +318,8 @@ def _wait_for_is_followed() -> bool:
     inner, outer = asyncio.Future(), asyncio.Future()
     waiting = asyncio.tasks.wait_for(inner, 1)
     try:
-        waiting.send(None).add_done_callback(outer.set_result)  # As the task ``outer`` would wait.
+        # Simulates the task ``outer`` waiting in wait_for.
+        waiting.send(None).add_done_callback(outer.set_result)
         return frames.in_wait_for(inner) is outer
     finally:
         waiting.close()

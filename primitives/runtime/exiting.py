@@ -8,8 +8,9 @@ from typing import Final
 
 
 class _Last:
-    """CPython calls all handlers, and only then drops them, while other threads still run. If that changed,
-    sessions would end by their timeout."""
+    """An ``atexit`` handler that runs its function when it is finalized, and thus after all other handlers.
+    CPython first calls all handlers, and only then drops them, while other threads still run. If that
+    behaviour changed, sessions would end by their timeout instead."""
 
     def __init__(self, function: Callable[[], object]) -> None:
         self._function: Final = function
@@ -19,10 +20,11 @@ class _Last:
         self._is_exiting = True
 
     def __del__(self) -> None:
-        if self._is_exiting:  # multiprocessing drops the handlers when a worker starts.
+        # Not on every drop: multiprocessing also drops the handlers when a worker starts.
+        if self._is_exiting:
             self._function()
 
 
 def after_exit_handlers(function: Callable[[], object]) -> None:
-    """Calls ``function`` when the program exits."""
+    """Arranges for ``function`` to be called at the program's exit, after all ``atexit`` handlers."""
     atexit.register(_Last(function))

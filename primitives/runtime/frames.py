@@ -1,4 +1,4 @@
-"""Reads the stack and its bytecode, to find out which task and which ``with`` statement calls.
+"""Reads the stack and its bytecode, to find out which task and which ``with`` statement is making a call.
 
 A frame's caller, names and flags are documented, but bytecode is private to CPython. Only ``is_entering``,
 ``is_leaving`` and ``is_at_yield`` read it, and only if ``checks.py`` finds that the patterns below hold. To
@@ -11,7 +11,8 @@ port them, compare with ``dis.dis`` of each statement:
 
 From 3.15 on, PUSH_NULL follows GET_AWAITABLE.
 
-A frame stands somewhere within such a pattern, so the functions here walk back to its start.
+A frame's current instruction is somewhere within such a pattern, so the functions here walk back to its
+start.
 """
 
 from __future__ import annotations
@@ -32,17 +33,19 @@ _CALLING: Final = frozenset(
 """The instructions with which a statement calls ``__enter__`` or awaits ``__aenter__``."""
 
 _INSTRUCTION_BYTES: Final = 2
-"""An opcode and its operand."""
+"""The size of a bytecode instruction: one byte for the opcode, and one for its operand."""
 _AFTER_AENTER: Final = 1
 _AFTER_AEXIT: Final = 2
-"""Operands of GET_AWAITABLE. A plain ``await`` has 0."""
+"""The operands of GET_AWAITABLE after ``__aenter__`` and after ``__aexit__``. A plain ``await`` has the
+operand 0."""
 _EXIT_NONES: Final = 3
 _EXIT_OPERAND: Final = 2 if sys.version_info < (3, 14) else 3
 """The operand of CALL in ``__exit__(None, None, None)``. Up to 3.13, the first None takes the place of
 ``self``, so an explicit call with three arguments has another operand."""
 _RESUME_PLACE_MASK: Final = 3
 _RESUME_AFTER_YIELD: Final = 1
-"""The low bits of RESUME's operand tell where the frame was suspended. From 3.13 on, a flag is above them."""
+"""The low bits of RESUME's operand say where the frame was suspended. From Python 3.13 on, the higher bits
+hold a flag."""
 
 _METHODS: Final = frozenset(("__enter__", "__aenter__", "__exit__", "__aexit__"))
 _WRAPPING: Final = _METHODS | {"enter_context", "enter_async_context"}
@@ -54,7 +57,7 @@ calling_frame: Final[Callable[[], FrameType]] = partial(sys._getframe, 1)
 
 
 def is_coroutine(frame: FrameType) -> bool:
-    """Whether the frame runs an ``async def`` function that is no generator."""
+    """Whether the frame runs an ``async def`` function that is not a generator."""
     return bool(frame.f_code.co_flags & CO_COROUTINE)
 
 
@@ -71,11 +74,13 @@ def current_task() -> Any:
 
 
 def has_returned(task: Any) -> bool:
-    """Whether it is a task of asyncio that has ended without an error. Others do not tell how they ended."""
+    """Returns whether ``task`` is an asyncio task that has ended without an error. For other tasks it returns
+    False, because they do not expose how they ended."""
     asyncio = sys.modules.get("asyncio")
     if asyncio is None or not asyncio.isfuture(task) or not task.done() or task.cancelled():
         return False
-    return not task.get_stack(limit=1)  # After exception(), asyncio would not log an unretrieved error.
+    # Avoids exception(), after which asyncio would not log an unretrieved error.
+    return not task.get_stack(limit=1)
 
 
 def in_wait_for(task: Any) -> object:
@@ -91,8 +96,10 @@ def in_wait_for(task: Any) -> object:
 
 
 def seems_statement(frame: FrameType) -> bool:
-    """Like :func:`is_entering` for a frame that enters a block, without bytecode: whether its function
-    neither is nor names a method of a context manager, and is no exit stack's."""
+    """Guesses, without reading bytecode, whether a frame that enters a block does so with a ``with``
+    statement. It returns True unless the frame's function is a method of a context manager or an exit stack,
+    names ``__enter__`` or a related method, or belongs to a scheduler. This is the fallback for
+    :func:`is_entering`."""
     code = frame.f_code
     return code.co_name not in _WRAPPING and _METHODS.isdisjoint(code.co_names) and not _is_scheduler(frame)
 
@@ -127,7 +134,8 @@ def is_leaving(frame: FrameType) -> bool:
 def is_at_yield(frame: FrameType) -> bool:
     """Whether the frame of an async generator is suspended at a ``yield``, not at an ``await``."""
     code, at = frame.f_code.co_code, frame.f_lasti
-    if opname[code[at]] == "YIELD_VALUE":  # Some versions stand at the yield, others at the RESUME after it.
+    # Some Python versions point at the yield, others at the RESUME after it.
+    if opname[code[at]] == "YIELD_VALUE":
         at += _INSTRUCTION_BYTES
     return opname[code[at]] == "RESUME" and code[at + 1] & _RESUME_PLACE_MASK == _RESUME_AFTER_YIELD
 
@@ -138,7 +146,8 @@ class Origin(NamedTuple):
     stays_in_task: bool
     """Whether the block is a statement of a coroutine, which only the same task can leave."""
     generator: FrameType | None
-    """The async generator that the block is in. It may yield there, and any task may resume or close it."""
+    """The async generator that contains the block, if any. The generator may yield inside the block, and any
+    task may then resume or close it."""
 
 
 _IN_TASK: Final = Origin(True, None)
@@ -178,7 +187,8 @@ def _generator_with(stack: object, frame: FrameType) -> FrameType | None:
 
 
 def frames_of(frame: FrameType | None) -> Iterator[FrameType]:
-    """The frame and those that wait for it, as far as they belong to the running task or job."""
+    """Yields ``frame`` and its callers, up to but not including the scheduler that runs the current task or
+    job."""
     while frame is not None and not _is_scheduler(frame):
         yield frame
         frame = frame.f_back
@@ -189,17 +199,18 @@ def _is_scheduler(frame: FrameType) -> bool:
 
 
 def module_of(frame: FrameType | None) -> str:
-    """Returns the name of the module whose code the frame runs; empty without a frame."""
+    """Returns the name of the module whose code the frame runs, or ``""`` if ``frame`` is None."""
     return "" if frame is None else str(frame.f_globals.get("__name__"))
 
 
 def package_of(frame: FrameType | None) -> str:
-    """Returns the top-level package of that module."""
+    """Returns the top-level package of the module whose code the frame runs."""
     return module_of(frame).partition(".")[0]
 
 
 def owner_of(frame: FrameType) -> object:
-    """Returns the object whose method the frame runs, or else the frame. None for a scheduler."""
+    """Returns the object whose method the frame runs, or the frame itself if it runs no method. Returns None
+    for a scheduler's frame."""
     if _is_scheduler(frame):
         return None
     code = frame.f_code
@@ -209,8 +220,9 @@ def owner_of(frame: FrameType) -> object:
 
 
 def anchor_of(frame: FrameType) -> object:
-    """Returns the nearest thing around a call that leaves its blocks in order, whatever wraps the call: the
-    frame of a ``with`` statement or of a generator, the callbacks of an exit stack, or None."""
+    """Returns the anchor of a call: the nearest enclosing construct that exits its blocks in reverse order of
+    entry, whatever wrappers are in between. That is the frame of a ``with`` statement or of a generator, or
+    the callbacks of an exit stack. Returns None if there is none."""
     for outer in frames_of(frame):
         is_generator = outer.f_code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR)
         if is_generator or is_entering(outer) or is_leaving(outer):
@@ -223,8 +235,9 @@ def anchor_of(frame: FrameType) -> object:
 
 
 def plain_anchor_of(frame: FrameType, *, reads_stacks: bool) -> object:
-    """Like :func:`anchor_of`, without bytecode: the exit stack that calls, or else the nearest frame that is
-    no method of a context manager."""
+    """Returns the construct that encloses a call, without reading bytecode: the calling exit stack, or else
+    the nearest frame that is not a method of a context manager. This is the fallback for
+    :func:`anchor_of`."""
     for outer in frames_of(frame):
         if module_of(outer) == "contextlib":
             stack: Any = owner_of(outer)
@@ -241,7 +254,7 @@ def callbacks_of(stack: object) -> object:
 
 
 def awaited_by(awaited: Any) -> Iterator[Any]:
-    """A suspended coroutine, what that awaits, and so on."""
+    """Yields a suspended coroutine, then the object that it awaits, and so on down the chain."""
     while awaited is not None:
         yield awaited
         if hasattr(awaited, "ag_frame"):
@@ -257,4 +270,4 @@ def awaited_by(awaited: Any) -> Iterator[Any]:
 
 
 _WRAPPERS: Final = ("async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper")
-"""Python's awaitables that have no attribute for what they wrap."""
+"""The names of Python's awaitable types that have no attribute for the object that they wrap."""

@@ -22,7 +22,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 _FUTURES: Final = Future.__module__
 _looked_up: Final[WeakValueDictionary[int, partial[Any]]] = WeakValueDictionary()
-"""By the id of a frame: the ``__exit__`` that it has just looked up."""
+"""Maps the id of a frame to the bound ``__exit__`` that the frame has just looked up."""
 
 
 class _Exit:
@@ -32,21 +32,22 @@ class _Exit:
     def __get__(self, instance: object, owner: object = None) -> Any:
         if instance is None:
             return self._function
-        bound = partial(self._function, instance)  # Python would drop a bound method before it calls it.
+        # Not a bound method: Python would drop that before it calls the function.
+        bound = partial(self._function, instance)
         _looked_up[id(sys._getframe(1))] = bound
         return bound
 
 
 def watched_exit(function: F) -> F:
-    """Decorates ``__exit__``, for :func:`after_statement`."""
+    """Decorates ``__exit__``, so that :func:`after_statement` can detect the end of a ``with`` statement."""
     return cast(F, _Exit(function))
 
 
 def after_statement(
     manager: object, frame: FrameType, callback: Callable[[], object]
 ) -> Callable[[], object]:
-    """Calls ``callback`` when the statement ends with which ``frame`` enters ``manager``, if it is one. The
-    returned function takes that back."""
+    """If ``frame`` is entering ``manager`` in a ``with`` statement, arranges for ``callback`` to be called
+    when that statement ends. Returns a function that cancels the callback."""
     bound = _looked_up.pop(id(frame), None)
     if bound is None or bound.args[0] is not manager or not is_entering(frame):
         return lambda: None
@@ -56,21 +57,23 @@ def after_statement(
 
 
 def _call_if_running(frame_id: int, callback: Callable[[], object]) -> None:
-    """The collector also finalizes the ``__exit__`` of a generator's block, before it closes the generator.
-    That block has not ended: its cleanup and its exit are still to come."""
+    """Calls ``callback`` only if the frame with this id is on the current stack. The garbage collector also
+    finalizes the ``__exit__`` of a block in a generator, before it closes the generator. Such a block has not
+    ended: its cleanup and its exit are still to come."""
     if any(id(frame) == frame_id for frame, _ in walk_stack(sys._getframe())):
         callback()
 
 
 def is_interrupted_in_future() -> bool:
-    """Whether the caller has interrupted code of a future, which may hold its locks. Those are not public, so
-    this looks at the stack."""
+    """Returns whether the caller, such as a signal handler, has interrupted a future's code, which may hold
+    the future's locks. The locks are private, so this inspects the stack."""
     own = next((frame for frame, _ in walk_stack(sys._getframe()) if module_of(frame) == _FUTURES), None)
     return own is not None and own.f_code.co_name != "_invoke_callbacks"  # Callbacks run without the locks.
 
 
 def place_in_future(thread_id: int) -> FrameType | None:
-    """The frame in which another thread runs code of a future, or waits there; None if it does not."""
+    """Returns the frame in which the given thread runs or waits in a future's code, or None if the thread is
+    elsewhere."""
     frame = sys._current_frames().get(thread_id)
     while frame is not None and module_of(frame) == "threading":
         frame = frame.f_back

@@ -1,8 +1,8 @@
 """Notices when asyncio or anyio drops the cancellation of a task, so that the program never sees it.
 
 A task group does that if one of its tasks has failed: it raises the error instead. ``asyncio.wait_for`` of
-Python 3.11 does it if its own task is done. Both are likely when a lease ends, because that also ends calls.
-A program that catches the cancellation itself has seen it, and is left alone.
+Python 3.11 does it if its own task is done. Both are likely when a lease ends, because that also makes
+pending calls fail. A program that catches the cancellation itself has seen it, and is left alone.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from quorate.primitives.runtime.frames import awaited_by, package_of
 
 
 def after_step(task: Any, call: Callable[..., object]) -> None:
-    """Calls ``call`` right after the next step of a task of asyncio."""
+    """Calls ``call`` right after the asyncio task has run its next step."""
     if task._fut_waiter is None:
         task.get_loop().call_soon(call)
     else:
@@ -26,20 +26,21 @@ def after_step(task: Any, call: Callable[..., object]) -> None:
 
 
 def when_swallowed(task: Any, is_wanted: Callable[[], bool], call: Callable[[Any], object]) -> None:
-    """Follows a task that was just cancelled, and those to which it passes that on, while ``is_wanted()``.
-    Calls ``call`` with each that goes on unaware, once it has handled the error that it got instead."""
+    """Watches a task that was just cancelled, and the tasks to which it propagates the cancellation, as long
+    as ``is_wanted()`` is true. Calls ``call`` with each task that continues without having seen the
+    cancellation, once that task has handled the error that it got instead."""
     if not isinstance(task, sys.modules["asyncio"].Task) or task.done():
         return
     waiter = task._fut_waiter
-    for child in getattr(waiter, "_children", ()):  # Those of `gather`.
+    for child in getattr(waiter, "_children", ()):  # The children of a `gather` future.
         when_swallowed(child, is_wanted, call)
     if task._must_cancel or (waiter is not None and waiter.cancelled()):
         task.get_loop().call_soon(_Follower(task, is_wanted, call).begin)
 
 
 def is_being_cancelled(task: Any) -> bool:
-    """Whether a cancellation is on its way through a waiting task. Its count does not tell: before Python
-    3.13, a task group whose task has failed leaves that too high."""
+    """Returns whether a cancellation is currently propagating through a waiting task. ``Task.cancelling()``
+    is unreliable for this: before Python 3.13, a task group with a failed task leaves that count too high."""
     waiter, asyncio = task._fut_waiter, sys.modules["asyncio"]
     return bool(
         task._must_cancel
@@ -52,7 +53,7 @@ def is_being_cancelled(task: Any) -> bool:
 
 class _Follower:
     def __init__(self, task: Any, is_wanted: Callable[[], bool], call: Callable[[Any], object]) -> None:
-        """The task has a cancellation that it gets in its next step."""
+        """Starts to watch ``task``, which has a pending cancellation that it receives in its next step."""
         self._task: Final = task
         self._is_wanted: Final = is_wanted
         self._call: Final = call
@@ -62,7 +63,7 @@ class _Follower:
         self._is_swallowed = False
 
     def begin(self) -> None:
-        """The task has taken that step."""
+        """Checks where the cancellation went. Called after the step in which the task has received it."""
         before, now = self._place, _Place(self._task)
         if before.name == "wait_for" and sys.version_info < (3, 12) and before.coroutine.cr_frame is None:
             inner = before.variables["fut"]
@@ -87,7 +88,8 @@ class _Follower:
 
 
 class _Place:
-    """The coroutine of asyncio in which a task waits. The name is empty for any other."""
+    """The innermost coroutine in which a task waits, if that belongs to asyncio itself. Otherwise ``name`` is
+    empty."""
 
     def __init__(self, task: Any) -> None:
         last = _coroutines(task)[-1:]
@@ -103,15 +105,16 @@ def _coroutines(task: Any) -> list[Any]:
 
 
 def handled_by(task: Any) -> list[BaseException]:
-    """The errors in whose ``except``, ``finally`` or ``__aexit__`` the task waits. CPython shows a
-    coroutine's error to the collector as its last reference."""
+    """Returns the exceptions that a waiting task is handling in an ``except``, a ``finally`` or an
+    ``__aexit__``. CPython lists a coroutine's current exception as its last referent for the garbage
+    collector."""
     last = [gc.get_referents(one)[-1] for one in _coroutines(task)]
     return [one for one in last if issubclass(type(one), BaseException)]
 
 
 def groups_around(task: Any) -> list[Any]:
-    """The task groups in whose blocks the task waits. A ``with`` statement keeps the bound ``__aexit__``, or
-    from Python 3.14 on the function and then the object."""
+    """Returns the task groups in whose blocks the task waits. A ``with`` statement keeps the bound
+    ``__aexit__``, or from Python 3.14 on the function and then the object."""
     found = []
     for coroutine in _coroutines(task):
         if getattr(coroutine, "cr_frame", None) and _is_exit(coroutine.cr_code):
@@ -130,6 +133,6 @@ def _is_exit(code: Any) -> bool:
 
 
 def _errors_of(group: Any) -> list[BaseException]:
-    """The list to which the group adds the errors of its tasks: that of asyncio, or that of anyio."""
+    """Returns the list in which a task group of asyncio or anyio collects the errors of its tasks."""
     errors: list[BaseException] = getattr(group, "_errors", getattr(group, "_exceptions", []))
     return errors

@@ -1,4 +1,4 @@
-"""Reaches the certificates of a TLS connection where Python and trio have no public way to them."""
+"""Accesses the certificates of a TLS connection where Python and trio have no public API for them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 
 def verified_chain(tls: Any) -> list[bytes]:
-    """The other end's certificate and the CAs above it, up to a trusted one, in DER format."""
+    """Returns the peer's certificate and the CAs above it, up to a trusted one, in DER format."""
     if hasattr(tls, "get_verified_chain"):  # From Python 3.13 on.
         return list(tls.get_verified_chain())
     verified = tls._sslobj.get_verified_chain()
@@ -15,5 +15,6 @@ def verified_chain(tls: Any) -> list[bytes]:
 
 
 def ssl_object_of(stream: Any) -> Any:
-    """The ``ssl.SSLObject`` of a ``trio.SSLStream``, which does not pass on ``get_verified_chain``."""
+    """Returns the ``ssl.SSLObject`` of a ``trio.SSLStream``. The stream itself does not expose
+    ``get_verified_chain``."""
     return stream._ssl_object

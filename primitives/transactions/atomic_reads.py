@@ -1,4 +1,5 @@
-"""What one run of an ``atomically`` function has read and written, and the steps that check and commit it."""
+"""Records the reads and writes of one run of an ``atomically`` function, and builds the steps that check and
+commit them."""
 
 from __future__ import annotations
 
@@ -23,9 +24,10 @@ from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.records import Answer
 
 Name = tuple[str, str]
-"""A primitive's namespace and name. Two handles may name one primitive."""
+"""A primitive's namespace and name. Two handles may refer to the same primitive."""
 Place = tuple[str, str, Any]
-"""A name, and an encoded key or the bounds of a range."""
+"""Identifies the data of a read: a primitive's namespace and name, and an encoded key or the bounds of a
+range."""
 
 # --- Reads ------------------------------------------------------------------------------------------------
 # Each is linearizable, and can be a step.
@@ -42,14 +44,16 @@ async def read_row(handle: Map | Value | Counter, key: bytes) -> bytes | None:
 
 
 async def read_rows(handle: Map | Value | Counter, keys: list[bytes]) -> list[bytes | None]:
-    """Like :func:`read_row`, for several keys."""
+    """Returns the row of each key, as :func:`read_row` does: an entry with its header, or None if it is
+    absent."""
     if len(keys) == 1:
         return [await read_row(handle, keys[0])]
     return await fetch_many(handle._port, handle._ref, maps.QueryOp.GET_MANY, keys, LINEARIZABLE)
 
 
 async def read_pages(query: Callable[[list[Any]], Awaitable[Answer | None]], bounds: Bounds) -> list[Row]:
-    """Returns one partition's entries of a range, but stops when it has too many to check."""
+    """Reads one partition's entries of a range, page by page. Stops early once it has more than a transaction
+    can check."""
     rows: list[Row] = []
     start = bounds.start
     while True:
@@ -98,29 +102,33 @@ async def check_number(handle: Counter, number: int) -> bool:
 
 
 class Entry:
-    """An entry of a map, a value or a counter, as one run of the function knows it."""
+    """An entry of a map, a value or a counter, with what one run of an ``atomically`` function has read from
+    it and written to it."""
 
     __slots__ = ("body", "handle", "has_step", "key", "place", "revision", "write")
 
     def __init__(self, handle: Any, key: tuple[Any, ...], place: Place, has_step: bool) -> None:
         self.handle: Final = handle
         self.key: Final = key
-        """As the first arguments of the handle's methods, so a value has none."""
+        """The key, as the leading arguments for the handle's methods. The tuple is empty for a value or a
+        counter."""
         self.place: Final = place
         self.revision: int | None = None
-        """None: it was not read. 0: it was absent. A counter has none, and counts as 1."""
+        """The revision that was read: None if the entry was not read, and 0 if it was absent. A counter has
+        no revision, and gets 1 once it is read."""
         self.body: bytes | None = None
         """The encoded value that was read."""
         self.write: Write | None = None
-        """The last write, unless a step has followed it."""
+        """The last pending write of this entry. None if there is none, or if a ``tx.step`` that may change
+        the entry came after it."""
         self.has_step = has_step
-        """Whether a step may have changed it."""
+        """Whether a step added with ``tx.step`` may have changed this entry."""
 
     def __str__(self) -> str:
         return f"{self.key[0]!r} of {self.handle!r}" if self.key else repr(self.handle)
 
     def note(self, row: bytes | None) -> None:
-        if self.revision is not None:  # Another task of the function has read it meanwhile.
+        if self.revision is not None:  # Another task of the function has read the entry in the meantime.
             return
         if isinstance(self.handle, Counter):
             self.revision, self.body = 1, row
@@ -138,17 +146,17 @@ class Entry:
 
 
 def decode_number(body: bytes | None) -> int:
-    """Returns a counter's number."""
+    """Decodes a counter's number. An absent counter (None) has the number 0."""
     return 0 if body is None else int(counters.NUMBER.unpack(body)[0])
 
 
 class Range:
-    """A range of a sorted map, as one run of the function has read it."""
+    """A range of a sorted map, as one run of an ``atomically`` function has read it."""
 
     __slots__ = ("bounds", "handle", "place", "rows")
 
     def __init__(self, handle: Map, bounds: Bounds, rows: list[Row]) -> None:
-        """Raises TooLarge."""
+        """Raises TooLarge if the range has more entries than a transaction can check."""
         self.handle: Final = handle
         self.bounds: Final = bounds
         self.place: Final[Place] = handle._ref.namespace, handle._ref.name, bounds
@@ -170,17 +178,18 @@ Read = Entry | Range
 
 
 class Write:
-    """The outcome of an entry's consecutive puts and removals."""
+    """A pending write of an entry: the net effect of consecutive puts and removals."""
 
     __slots__ = ("body", "entry", "handle", "is_first", "options", "value")
 
     def __init__(self, entry: Entry) -> None:
         self.entry: Final = entry
         self.is_first: Final = not entry.has_step
-        """Whether it meets the entry as that was read, so that it can check the revision itself."""
+        """Whether no earlier step may have changed the entry. The write then finds the entry as it was read,
+        and can check its revision itself."""
         self.handle = entry.handle
         self.body: bytes | None = None
-        """None: it removes the entry."""
+        """The encoded value to write, or None if the write removes the entry."""
         self.value: Any = None
         self.options: dict[str, Any] = {}
 

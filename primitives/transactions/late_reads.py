@@ -1,4 +1,5 @@
-"""The pages that a step reads after its transaction, because they did not fit into it.
+"""Reads the *late pages* of a step: result pages that did not fit into its transaction's answer, and are read
+afterwards.
 
 A transaction's reads show one moment, or fail. So a late page counts only if the partition's history shows no
 change to the step's data between the transaction's revision and the page's. That works at any feature level.
@@ -24,33 +25,35 @@ _WITHOUT_EVENTS: Final = {
     (election.ElectionMachine.TYPE, election.QueryOp.LEADERSHIP),
     (etcd.EtcdMachine.TYPE, etcd.QueryOp.LEASES),
 }
-"""The reads of data that change without an event. Any write in the group counts as a change, so they avoid
-late pages by ``many.with_all_pages``."""
+"""The queries whose data can change without an event. For them, any write in the group counts as a change, so
+they use ``many.with_all_pages`` to avoid reading pages after the transaction."""
 
 
 class LateReads:
-    """The late pages of one step, in all its partitions."""
+    """Reads and validates the result pages of one step that did not fit into its transaction's answer, in all
+    its partitions."""
 
     __slots__ = ("_key", "_name", "_op", "_port", "_ref", "_spans")
 
     def __init__(
         self, port: ClientPort, ref: Reference, op: int, name: str, *, key: bytes | None = None
     ) -> None:
-        """``ref`` reaches only the primitive that the transaction has read, with the query ``op``. With a
-        ``key``, it needs only the history of that key's partition."""
+        """``ref`` must be fixed to the primitive that the transaction has read, and ``op`` is the query that
+        the step ran. If ``key`` is given, only the history of that key's partition is checked."""
         self._key: Final = key
         self._port: Final = port
         self._ref: Final = ref
         self._op: Final = op
         self._name: Final = name
         self._spans: Final[dict[int, tuple[int, int]]] = {}
-        """By partition that is still to check: the revisions of the transaction and of the last page."""
+        """For each partition that still has to be checked: the revision of the transaction, and that of the
+        last page read."""
 
     async def query(
         self, op: int, args: list[Any], body: bytes, partition: int, since: int, is_overtaken: bool
     ) -> Answer:
-        """Reads a page. ``since`` is the transaction's revision in that partition. ``is_overtaken``: a later
-        step has changed the partition."""
+        """Reads a page. ``since`` is the transaction's revision in that partition. ``is_overtaken`` means
+        that a later step of the transaction has changed the partition."""
         if is_overtaken:
             raise self._too_large("a later step changes what it reads")
         answer = await self._port.query(self._ref, op, args, body, partition=partition)
@@ -63,17 +66,21 @@ class LateReads:
         return answer
 
     async def check(self, matters: Callable[[StreamEvent], bool] | None) -> None:
-        """Raises TooLarge if the pages may show a later change. ``matters`` selects among those of keys."""
+        """Raises TooLarge if the pages may show a change that was made after the transaction. If given,
+        ``matters`` selects which changes of single keys count."""
         if any(matters is None or not event.key or matters(event) for event in await self._changes()):
             raise self._too_large("its data changed meanwhile")
 
     async def former_values(self, keys: Sequence[bytes]) -> dict[int, bytes | None]:
-        """Replaces :meth:`check` for a read of ``keys``: see ``many.former_values``."""
+        """For each of ``keys`` that has changed since the transaction, returns the value that it had in the
+        transaction (None if absent), by the key's index. A read of single keys uses this instead of
+        :meth:`check`."""
         indexes = {key: at for at, key in enumerate(keys)}
         return {indexes[key]: value for key, value in (await self.list_former(indexes.__contains__)).items()}
 
     async def list_former(self, matters: Callable[[bytes], bool]) -> dict[bytes, bytes | None]:
-        """Returns the keys that matter and have changed, each with its value in the transaction, or None."""
+        """Returns the keys that ``matters`` selects and that have changed since the transaction. Each comes
+        with the value that it had in the transaction, or None if it was absent."""
         former: dict[bytes, bytes | None] = {}
         for event in await self._changes():
             if event.key and (not matters(event.key) or event.key in former):
@@ -85,7 +92,8 @@ class LateReads:
         return former
 
     async def _changes(self) -> list[StreamEvent]:
-        """Takes the spans, and returns their events."""
+        """Returns the events between the transaction and the pages that were read after it, and marks those
+        revisions as checked."""
         spans = dict(self._spans)
         self._spans.clear()
         try:
@@ -95,7 +103,8 @@ class LateReads:
 
     async def _events(self, spans: dict[int, tuple[int, int]]) -> list[StreamEvent]:
         watch = partial(self._port.watch, self._ref, key=self._key)
-        async with watch() as events:  # The other partitions need a start, too.
+        # A first watch gets a start position for the partitions without a span.
+        async with watch() as events:
             now = events.position
         if now is None or now.primitive != self._ref.only:
             raise self._too_large("its primitive was deleted meanwhile")
@@ -116,7 +125,8 @@ class LateReads:
 
 
 async def known(answer: Answer | None) -> Answer | None:
-    """Returns a page that has come with the transaction, or None for a primitive that is missing."""
+    """Wraps an answer that is already known in a coroutine. The answer is a page that came with the
+    transaction, or None for a missing primitive."""
     return answer
 
 
@@ -136,5 +146,5 @@ async def confirm_absence(
 
 
 def too_large(step: str, reason: str) -> TooLarge:
-    """The error for a read that cannot show one moment."""
+    """Returns the error for a step whose read is too large to be consistent with its transaction."""
     return TooLarge(f"{step} reads more than fits into its transaction, and {reason}: read less at once")

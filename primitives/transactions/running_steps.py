@@ -1,6 +1,7 @@
 """The steps of a transaction at the client: runs each method up to its request, and later to its end.
 
-This is all of a transaction that does not wait, so it is compiled. ``transaction.py`` has the rest.
+This module has the parts of a transaction that never wait, so it is compiled. ``transaction.py`` has the
+rest.
 """
 
 from __future__ import annotations
@@ -45,13 +46,15 @@ _OR_ACROSS: Final = "Or pass across_groups=True or --across-groups"
 
 
 class Pause:
-    """Returns from a step's method to the transaction, to wait for an answer."""
+    """An awaitable that suspends a step's method and hands control to the transaction, until the answer is
+    available."""
 
     __slots__ = ("outside",)
 
     def __init__(self, outside: Callable[[], Awaitable[Any]] | None = None) -> None:
         self.outside: Final = outside
-        """A call that goes to the cluster by itself; None: the answer comes with the transaction's."""
+        """A call to send to the cluster separately from the transaction. None if the answer is part of the
+        transaction's answer."""
 
     def __await__(self) -> Generator[Pause, Any, Any]:
         return (yield self)
@@ -97,7 +100,8 @@ class RunningStep:
     )
 
     def __init__(self, port: ClientPort, gathering: Gathering, index: int, given: Any) -> None:
-        """``given``: a step, or the tuple for one. Raises TypeError or ValueError."""
+        """``given`` is a :class:`Step`, or a tuple of a method and its arguments. Raises TypeError or
+        ValueError."""
         self._port: Final = port
         self._gathering: Final = gathering
         self._index: Final = index
@@ -125,38 +129,43 @@ class RunningStep:
         self._failure: Exception | None = None
         """Why the transaction has not taken effect, once that is known."""
         self.asked: Pause | None = None
-        """The request that the method waits for; None before it has begun, and when it has ended."""
+        """The request that the step's method is waiting for. None before the method has begun, and after it
+        has ended."""
         self.part: Part | None = None
-        """Its call in the transaction."""
+        """The step's call in the transaction, once its method has made the request."""
         self.key: bytes | None = None
-        """The key that chooses the partition of its call, if that has one."""
+        """The key that selects the partition of the step's call, if the call has a key."""
         self.is_absent = False
-        """Whether it reads a primitive that is missing. Its call then only checks that."""
+        """Whether the step reads a primitive that does not exist. Its call then only checks that the
+        primitive is still missing."""
         self._has_asked = False
         self.is_across = False
-        """Whether its transaction may span groups."""
+        """Whether the step's transaction may span groups."""
         self.branches: list[RunningStep] | None = None
-        """If it uses several partitions: a step for each, which the transaction sends in its place."""
+        """If the step uses several partitions: one branch step for each partition. The transaction sends the
+        branches instead of this step."""
         self.place: tuple[int, int] | None = None
-        """Of a branch: its partition, and how many the primitive has."""
+        """For a branch (the part of a step for one partition): its partition, and the primitive's number of
+        partitions."""
         self.correction: Callable[[bytes | None], Awaitable[Request | None]] | None = None
         self._parent: RunningStep | None = None
-        """Of a branch that has not ended: its step."""
+        """For a branch that has not ended: the step that it belongs to."""
         self.expected: tuple[tuple[int, list[Any]], ...] = ()
-        """The queries that follow its call in the transaction, each an operation with its arguments."""
+        """The extra queries that follow the step's call in the transaction, each an operation with its
+        arguments."""
         self.answers: tuple[Answer, ...] = ()
-        """Their answers."""
+        """The answers to the queries in ``expected``."""
         self.has_more = False
-        """Whether it has announced queries for which the transaction has no room."""
+        """Whether the step has announced queries for which the transaction has no room."""
         self.found: Resolved | None = None
-        """The primitive that its call was sent to."""
+        """The primitive that the step's call was sent to."""
         self.revision = 0
-        """The transaction's revision in its slot."""
+        """The transaction's revision in the step's slot."""
         self.late: LateReads | None = None
-        """The pages that it or its branches have read after the transaction."""
+        """Tracks the pages that the step or its branches have read after the transaction."""
         self.matters: Callable[[StreamEvent], bool] | None = None
         self.is_overtaken = False
-        """Whether it is a read of a primitive that a later step changes."""
+        """Whether the step reads a primitive that a later step of the transaction changes."""
         self.result: Any = None
         self.error: Exception | None = None
 
@@ -245,7 +254,7 @@ class RunningStep:
         return ConditionFailed(self._stopped("did not meet its condition"), self._index)
 
     def _stopped(self, how: str) -> str:
-        """The message for a transaction that this step has stopped."""
+        """Returns the error message for a transaction that this step has made fail."""
         return f"step {self._index + 1}, {self._step}, {how}; no step took effect"
 
     def _join(self, op: int, kind: int, args: list[Any], body: bytes, key: bytes | None) -> Pause:
@@ -267,17 +276,17 @@ class RunningStep:
 
     @property
     def is_spread(self) -> bool:
-        """Whether its primitive has partitions, or would get some."""
+        """Whether the step's primitive has partitions, or would have them once it is created."""
         ref = self.ref
         return ref.partitions != 0 if ref.spread is None else bool(ref.spread)
 
     @property
     def is_read(self) -> bool:
-        """Whether it changes nothing, and so can begin again."""
+        """Whether the step changes nothing, so that it can be restarted."""
         return self._step._is_read and not self.is_check
 
     def renew(self) -> RunningStep:
-        """Gives a read up, and returns one that has not begun."""
+        """Abandons this read step, and returns a copy of it that has not begun."""
         self.give_up()
         made = RunningStep(self._port, self._gathering, self._index, self._given)
         made._arguments, made._options, made.is_across = self._arguments, self._options, self.is_across
@@ -285,17 +294,19 @@ class RunningStep:
 
     @property
     def is_check(self) -> bool:
-        """Whether it checks a grant."""
+        """Whether the step checks that a grant is still held."""
         step = self._step
         return isinstance(step.owner, Fence) and step.method.__name__ == "check"
 
     @property
     def outside_call(self) -> Callable[[], Awaitable[Any]] | None:
-        """The call that the method waits for, if that is no part of the transaction."""
+        """The call that the step's method is waiting for, if that call is sent separately from the
+        transaction. Otherwise None."""
         return None if self.asked is None else self.asked.outside
 
     def begin(self) -> None:
-        """Runs the method until it asks for something, or ends. Does nothing the second time."""
+        """Starts the step's method, and runs it until it makes a request or ends. Does nothing if it has
+        already been started."""
         if self._coroutine is None:
             if any(isinstance(one, Iterator) for one in (*self._arguments, *self._options.values())):
                 self._keep_items()
@@ -311,13 +322,15 @@ class RunningStep:
             self.go_on(None)
 
     def _keep_items(self) -> None:
-        """Turns a read's iterators into lists, for :meth:`renew`."""
+        """Turns the iterators among a read's arguments into lists, so that :meth:`renew` can use the
+        arguments again."""
         if self.is_read:
             self._arguments = tuple([_listed(one) for one in self._arguments])
             self._options = {name: _listed(one) for name, one in self._options.items()}
 
     def go_on(self, answer: Any, error: Exception | None = None) -> None:
-        """Runs the method until it asks for something, or ends."""
+        """Resumes the step's method with ``answer``, or raises ``error`` in it. The method runs until it
+        makes its next request, or ends."""
         coroutine, gathering = self._coroutine, self._gathering
         if coroutine is None:
             raise InvariantViolation("a step goes on before it has begun")
@@ -336,15 +349,16 @@ class RunningStep:
             gathering.step = None
 
     def merge(self) -> None:
-        """Lets the method go on with the results of its branches, if it has any."""
+        """Resumes the step's method with the results of its branches, if it has any."""
         if self.branches is not None:
             for ended in self.branches:
-                ended._parent = None  # Leaves no cycle to the garbage collector.
+                ended._parent = None  # Breaks the reference cycle, so that no garbage collection is needed.
             errors = [branch.error for branch in self.branches if branch.error is not None]
             self.go_on([branch.result for branch in self.branches], errors[0] if errors else None)
 
     def fail(self, answer: Answer) -> NotApplied:
-        """Lets the method finish with the answer that has stopped the transaction. Returns the error."""
+        """Resumes the step's method with the answer that has made the transaction fail. Returns the error for
+        the transaction's caller."""
         failure = self._failure = self.unmet()
         if answer.code == Code.CONDITION:
             self.go_on(answer)
@@ -357,7 +371,8 @@ class RunningStep:
         return failure
 
     def give_up(self) -> None:
-        """Ends the method as if its request had no answer. So a grant that it releases counts as held."""
+        """Ends the step's method as if its request had got no answer. A grant that the step releases
+        therefore still counts as held."""
         self._failure = OutcomeUnknown("the transaction has ended without an answer to this step")
         for branch in self.branches or ():
             branch.give_up()
@@ -370,7 +385,8 @@ def _listed(argument: Any) -> Any:
 
 
 def running_steps(port: ClientPort, given: Sequence[Any], across_groups: bool) -> list[RunningStep]:
-    """Raises TypeError, ValueError or TooLarge unless the steps can be one transaction."""
+    """Wraps each step in a :class:`RunningStep`. Raises TypeError, ValueError or TooLarge unless the steps
+    can form one transaction."""
     if len(given) > CALLS_MAX:
         raise TooLarge(f"a transaction of {len(given)} steps; at most {CALLS_MAX} are allowed")
     gathering = port.gathering
@@ -392,19 +408,20 @@ def running_steps(port: ClientPort, given: Sequence[Any], across_groups: bool) -
 
 
 def _place(ref: Reference) -> tuple[str, str | None, str]:
-    """Equal for primitives that have the same slot in every cluster."""
+    """Returns a key that is equal for primitives that share a slot in every cluster."""
     key, name = split_name(ref.name)
     return ref.namespace, key, name if key is None else ""
 
 
 def are_resolved(steps: list[RunningStep]) -> bool:
-    """Whether all primitives are known to exist."""
+    """Returns whether the primitives of all steps are known to exist."""
     return all(running.ref.primitive is not None for running in steps)
 
 
 def begin(steps: list[RunningStep]) -> RunningStep | None:
-    """Runs the methods up to their requests, one after the other. Returns one that must read something first;
-    call it again after that. Raises a method's error, and NotApplied if one says no without a request."""
+    """Runs the steps' methods up to their requests, one after the other. If a step must first read something
+    outside the transaction, returns that step; call this again after the read. Otherwise returns None. Raises
+    a method's error, and NotApplied if a method returns False without making a request."""
     for running in steps:
         running.begin()
         if running.outside_call is not None:
@@ -419,8 +436,9 @@ def begin(steps: list[RunningStep]) -> RunningStep | None:
 
 
 def _common_key(steps: list[RunningStep]) -> bytes | None:
-    """The key of all steps if their primitive has partitions, else None. Raises ValueError if they have no
-    common key. Two keys are refused even in one partition, since another cluster would hash them apart."""
+    """Returns the key that all steps use if their primitive has partitions, and otherwise None. Raises
+    ValueError if they have no common key. Two keys are refused even if they are in one partition, since
+    another cluster could hash them to different partitions."""
     if not any(running.is_spread for running in steps):
         return None
     for running in steps:
@@ -434,8 +452,8 @@ def _common_key(steps: list[RunningStep]) -> bytes | None:
 
 
 def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, bool] | None:
-    """The transaction of the steps that wait: its slot, its body, and whether it grants something. None if a
-    primitive has to be looked up or created first."""
+    """Builds the single-slot transaction for the waiting steps. Returns its slot, its body, and whether it
+    grants something. Returns None if a primitive has to be looked up or created first."""
     parts: list[Part] = []
     first, key = steps[0].ref.last, _common_key(steps)
     partition: Partition | None = None
@@ -471,7 +489,7 @@ def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, boo
 
 
 def encoded(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
-    """The body with the calls of one slot's steps, and whether it grants something."""
+    """Encodes the calls of one slot's steps. Returns the body, and whether the calls grant something."""
     calls: list[Part] = []
     for at, running in enumerate(steps):
         part, running.found = parts[at], running.ref.last
@@ -487,20 +505,22 @@ def encoded(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
 
 
 def postpone_expected(steps: list[RunningStep]) -> bool:
-    """Makes a transaction smaller: its announced queries will follow it. Returns False if it has none."""
+    """Makes a transaction smaller by postponing the extra queries that its steps have announced until after
+    it. Returns False if there are no such queries."""
     expecting = [running for running in steps if running.expected and not running.has_more]
     for running in expecting:
         running.expected, running.has_more = (), True
     if any(one.is_across and (one.is_spread or _place(one.ref) != _place(steps[0].ref)) for one in steps):
         for running in {(one.ref.name, one.place): one for one in expecting}.values():
             if running.ref.type in (MapMachine.TYPE, SortedMapMachine.TYPE):
-                # This reserves all keys. Otherwise the postponed ones could change while other slots commit.
+                # A SIZE query reserves all keys. Otherwise the keys of the postponed queries could change
+                # while other slots commit.
                 running.expect(QueryOp.SIZE, [])
     return bool(expecting)
 
 
 def failure_of(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
-    """The index of the step that has stopped a slot's transaction, and its code."""
+    """Returns the index of the step that has made a slot's transaction fail, and that step's answer code."""
     call, code = FAILURE.unpack_from(answer.result)
     return [at for at, running in enumerate(steps) for _ in range(1 + len(running.expected))][call], code
 
@@ -511,7 +531,8 @@ def is_deleted(answer: Answer) -> bool:
 
 
 def is_created(steps: list[RunningStep], answer: Answer) -> bool:
-    """Whether it has failed because a primitive was created that a step had found missing."""
+    """Returns whether a slot's transaction has failed because a primitive that a step had found missing has
+    been created since."""
     if answer.code != Code.CONDITION:
         return False
     at, code = failure_of(steps, answer)
@@ -519,7 +540,8 @@ def is_created(steps: list[RunningStep], answer: Answer) -> bool:
 
 
 def finish(steps: list[RunningStep], answer: Answer) -> None:
-    """Gives each method its answer, without waiting in between: a grant must reach its caller."""
+    """Resumes each step's method with its answer. It never waits in between, so that a cancellation cannot
+    keep a grant from reaching its caller."""
     if answer.code != Code.OK:
         at, code = failure_of(steps, answer)
         raise steps[at].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
@@ -539,7 +561,8 @@ def finish(steps: list[RunningStep], answer: Answer) -> None:
 
 
 def waiting(steps: list[RunningStep]) -> list[RunningStep]:
-    """The steps whose methods have not ended, with branches in the place of their steps."""
+    """Returns the steps whose methods have not ended. A step with branches is replaced by its waiting
+    branches."""
     found: list[RunningStep] = []
     for running in steps:
         if running.branches is not None:
@@ -550,5 +573,5 @@ def waiting(steps: list[RunningStep]) -> list[RunningStep]:
 
 
 def results(steps: list[RunningStep]) -> tuple[Any, ...]:
-    """The results or errors of the methods."""
+    """Returns each step's result, or its error if its method raised one."""
     return tuple([running.result if running.error is None else running.error for running in steps])

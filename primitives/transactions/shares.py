@@ -21,7 +21,8 @@ _LOCKS: Final = frozenset(type_ for type_, machine in machines().items() if mach
 
 
 class Shares:
-    """The steps of each slot, in the order in which the client takes the slots."""
+    """The steps of a transaction across groups, grouped by slot, in the order in which the client reserves
+    the slots."""
 
     __slots__ = ("encoded", "steps")
 
@@ -37,7 +38,8 @@ class Shares:
 
 
 def divide(port: ClientPort, steps: list[RunningStep], slots_max: int) -> Shares | None:
-    """Returns None if a primitive has to be looked up or created first. Raises ValueError or TooLarge."""
+    """Groups the steps by slot, and encodes each slot's steps. Returns None if a primitive has to be looked
+    up or created first. Raises ValueError or TooLarge."""
     by_slot: dict[int, tuple[list[RunningStep], list[Part]]] = {}
     by_primitive: dict[PrimitiveId, list[Part]] = {}
     for running in steps:
@@ -51,7 +53,8 @@ def divide(port: ClientPort, steps: list[RunningStep], slots_max: int) -> Shares
             continue
         if found is None or running.ref.primitive is None:
             return None
-        # By primitive, so that a refusal does not depend on where the cluster hashes the keys to.
+        # Conflicts between steps are checked by primitive, not by slot, so that a refusal does not depend on
+        # how the cluster hashes the keys.
         earlier = by_primitive.setdefault(found.primitive, [])
         if reason := obstacle(OPERATIONS[asked.type], asked, earlier):
             raise running.refusal(reason)
@@ -91,6 +94,7 @@ def _place(port: ClientPort, running: RunningStep, found: Resolved) -> tuple[int
 
 
 def _goes_last(steps: list[RunningStep]) -> bool:
-    """A lock goes last, so that it is not reserved while another group is down. One that lies together with
-    data does not: transactions would take its slot in different orders, and wait for each other."""
+    """Returns whether the slot of these steps is reserved last. A slot with only locks is, so that the locks
+    are not reserved while another group is down. A lock that is co-located with data does not count:
+    transactions would reserve its slot in different orders, and wait for each other."""
     return all(one.ref.type in _LOCKS and SEPARATOR not in one.ref.name for one in steps)

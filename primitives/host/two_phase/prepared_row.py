@@ -9,21 +9,23 @@ from quorate.primitives.wire.attempt_records import Ticket
 from quorate.primitives.wire.records import U64
 
 _HEAD: Final = struct.Struct(">QQQBHIQII")
-"""The fields up to the ticket, and the lengths of ``alive`` and ``ended``. Those follow, then the steps."""
+"""The row's header: the fields of ``PreparedRow`` up to the ticket, and the lengths of its lists ``alive``
+and ``ended``. The two lists follow the header, and the steps come last."""
 
 
 class PreparedRow(NamedTuple):
-    """Prepared steps, with all that FINISH needs to run them as PREPARE did."""
+    """The stored steps of a prepared transaction, with everything that FINISH needs to run them exactly as
+    PREPARE did."""
 
     session: int
     sequence: int
     prepared_ms: int
     level: int
     decider: int
-    """The deciding slot."""
+    """The slot that decides whether the transaction commits."""
     ticket: Ticket
     alive: list[int]
-    """The sessions that the steps saw alive."""
+    """The sessions that were alive when the steps checked them during PREPARE."""
     ended: list[int]
     steps: bytes
 

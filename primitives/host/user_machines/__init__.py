@@ -1,6 +1,6 @@
 """Limits the harm that a user's state machine can do. ``../effects/`` runs its commands from level 16 on.
 
-- ``guarding.py``: runs its queries, and below feature level 16 all its code
+- ``guarding.py``: runs a user's state machine's queries, and below feature level 16 all its code
 - ``comparing.py``: stops a state machine whose replicas have diverged
-- ``failing.py``: keeps and reports failed timers and hooks
+- ``failing.py``: stores and reports failed timers and hooks
 """

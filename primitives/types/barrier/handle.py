@@ -1,4 +1,4 @@
-"""Barriers, as users call them."""
+"""The client's handle for barriers."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ class Round(Held):
 
     @single_request(WAIT)
     async def leave(self) -> None:
-        """Leaves, and waits until all other parties have left or are lost. Raises SessionLost if the lease is
-        lost. A cancelled call has left."""
+        """Leaves the round, and waits until all other parties have left or are lost. Raises SessionLost if
+        the lease is lost. If the call is cancelled, the client still leaves the round."""
         if self.state == RELEASED:
             return
         self._waits = True
@@ -67,16 +67,16 @@ class Barrier(Handle):
     """A barrier at which a fixed number of parties wait for each other. Each call is a party, even if several
     come from one client.
 
-    :meth:`wait` returns once ``parties`` calls wait, and the next ones wait for each other again.
+    :meth:`wait` returns once ``parties`` calls wait, and the barrier then starts over for later calls.
     :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
     continues.
 
-    ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
-    give the same number or none. :meth:`configure` changes it.
+    ``parties`` sets the number of parties if this call creates the barrier; the default is 2. Another handle
+    must give the same number or none. :meth:`configure` changes it.
 
     If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
     *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
-    call breaks nothing. Rounds are never broken: a party that is lost has left.
+    call breaks nothing. Rounds are never broken: a party that is lost counts as having left.
 
     <!-- runnable -->
     ```python
@@ -130,16 +130,16 @@ class Barrier(Handle):
     async def enter(self) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
-        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, except BrokenBarrier.
-        A cancelled call leaves no party behind, which may take up to a second.
+        While a round is in progress, further calls wait for the next round. Raises what :meth:`wait` does,
+        except BrokenBarrier. A cancelled call leaves no party behind, which may take up to a second.
         """
         answer = await self._port.command(self._ref, Op.ENTER, [], deferred=True)
         lease = self._port.lease(self._ref)
         return Round(self._port, self._ref, PASSED.unpack(answer.result)[0], lease)
 
     async def configure(self, *, parties: int) -> None:
-        """Changes the number of parties for all clients. If that many or more wait, they all pass. A round
-        that has begun keeps its parties.
+        """Changes the number of parties for all clients. If at least that many calls are waiting, they all
+        return. A round that has begun keeps its parties.
 
         Handles that name this value or an earlier one keep working. Needs feature level 13."""
         await self._configure(Op.CONFIGURE, _check_parties(parties))
@@ -151,7 +151,7 @@ class Barrier(Handle):
 
     @single_request(WRITE)
     async def reset(self) -> None:
-        """Repairs the barrier. Calls that wait raise BrokenBarrier."""
+        """Repairs the barrier. Calls that are waiting raise BrokenBarrier."""
         await self._port.command(self._ref, Op.RESET, [])
 
     @single_request(READ)
@@ -162,7 +162,7 @@ class Barrier(Handle):
 
     @single_request(READ)
     async def waiting(self, *, read: ReadLevel | None = None) -> int:
-        """Returns how many calls of :meth:`wait` wait."""
+        """Returns the number of calls of :meth:`wait` that are currently waiting."""
         state = await self._state(read)
         return 0 if state is None else int(state[1])
 

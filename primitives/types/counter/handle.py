@@ -1,4 +1,4 @@
-"""Counters, as users call them."""
+"""The client's handle for counters."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Counter(Handle):
 
     @single_request(WRITE)
     async def get_and_add(self, n: int) -> int:
-        """Adds ``n`` and returns the number before; see :meth:`add`."""
+        """Adds ``n`` and returns the previous number; see :meth:`add`."""
         return await self.add(n) - n
 
     async def compare_and_set(self, old: int, new: int) -> bool:

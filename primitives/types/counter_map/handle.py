@@ -1,4 +1,4 @@
-"""Counter maps, as users call them."""
+"""The client's handle for counter maps."""
 
 from __future__ import annotations
 
@@ -155,7 +155,7 @@ class CounterMap(KeyedHandle):
 
     @single_request(WRITE)
     async def get_and_add(self, key: Key, n: int) -> int:
-        """Adds ``n`` and returns the number before; see :meth:`add`."""
+        """Adds ``n`` and returns the previous number; see :meth:`add`."""
         return await self.add(key, n) - n
 
     async def compare_and_set(self, key: Key, old: int, new: int) -> bool:
@@ -190,8 +190,9 @@ class CounterMap(KeyedHandle):
 
     @single_request(WRITE)
     async def discard(self, key: Key, n: int = 1) -> int:
-        """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the
-        entry when its number becomes 0. Returns how much it subtracted: 0 if the number was not above 0."""
+        """Subtracts up to ``n`` from the number of ``key``, but does not take it below 0. ``n`` must be at
+        least 1. Removes the entry when its number becomes 0. Returns how much it subtracted: 0 if the number
+        was not above 0."""
         if check_int64(n, "n") < 1:
             raise ValueError(f"n is from 1, not {n}")
         data = encode_key(key)
@@ -206,8 +207,8 @@ class CounterMap(KeyedHandle):
         return int(NUMBER.unpack(answer.result)[0]) if answer.code == Code.OK else None
 
     async def remove_zeros(self) -> int:
-        """Removes all entries whose number is 0 and returns how many. The time it takes depends on their
-        number only. A command removes up to 150 entries of one partition."""
+        """Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
+        how many such entries there are. A command removes up to 150 entries of one partition."""
 
         async def sweep(partition: int) -> int:
             removed = 0

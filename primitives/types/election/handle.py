@@ -1,4 +1,4 @@
-"""Elections, as users call them."""
+"""The client's handle for elections."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class Deposed(QuorateError):
 
 @dataclass(frozen=True, slots=True)
 class Candidate(Generic[V]):
-    """A candidate in an election; the leader is one, too."""
+    """A candidate in an election; the leader is also a candidate."""
 
     id: int
     """Identifies this candidacy: the revision at which it began."""
@@ -73,7 +73,7 @@ class Leadership(Generic[V]):
     """The leader of an election, and the candidates who wait."""
 
     leader: Candidate[V] | None
-    """None if there is no leader."""
+    """The current leader, or None if there is none."""
     term: int
     """The leader's fencing token, which grows with each leader; 0 if there is no leader."""
     candidates: tuple[Candidate[V], ...] = ()
@@ -114,7 +114,7 @@ class Term(Fence):
     @property
     def term(self) -> int:
         """The fencing token, higher than those of all earlier leaders. Send it along with the leader's
-        requests, and have their receivers reject lower ones."""
+        requests, and have their receivers reject lower tokens."""
         return self.token
 
     async def resign(self) -> bool:
@@ -151,7 +151,7 @@ class Term(Fence):
         try:
             await self._port.command(self._ref, Op.ATTEND, [self.token], deferred=True)
         except SessionLost:
-            return  # The guard of the lease reports it.
+            return  # The lease's own guard reports the lost session.
         except Exception as error:
             self._cancel_block(error)
         else:
@@ -161,13 +161,14 @@ class Term(Fence):
 
 
 class _Campaign(Taking):
-    """Waits for a term, and runs its block."""
+    """The context manager that ``campaign`` returns. It waits until this client leads, and holds the term for
+    the ``async with`` block."""
 
     __slots__ = ("_data", "_election", "_term")
 
     def __init__(self, election: Election, data: bytes) -> None:
         self._election: Election | None = election
-        """None once the block was entered."""
+        """The election to campaign in, or None once the block has been entered."""
         self._data: Final = data
         self._term: Term | None = None
 
@@ -253,7 +254,7 @@ class Election(WatchedHandle, Generic[V]):
     @single_request(WAIT)
     async def stand(self, data: V | None = None) -> Term:
         """Campaigns without a block: waits until this client leads, and returns the term, which is held until
-        it is released or lost. ``campaign`` is this and a block.
+        it is released or lost. :meth:`campaign` combines this call with an ``async with`` block.
 
         Raises SessionLost if the lease is lost while waiting, Deposed if the candidate is evicted, and
         Overloaded if there are too many candidates. A cancelled call leaves no candidate behind, which may
@@ -272,7 +273,8 @@ class Election(WatchedHandle, Generic[V]):
         return term
 
     async def resign(self) -> bool:
-        """Ends every term won through this handle, and returns whether there was one. Their blocks run on."""
+        """Ends every term won through this handle, and returns whether there was one. Their ``async with``
+        blocks keep running."""
         not_in_transactions(self._port, "it may end several terms: use resign() of the term")
         return any([await term.release() for term in list(self._terms)])
 
@@ -341,7 +343,7 @@ class Election(WatchedHandle, Generic[V]):
 
     async def anoint(self, candidate: Candidate | int) -> bool:
         """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
-        has left the election, as the methods below do."""
+        has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do."""
         return await self._arrange(Op.ANOINT, candidate)
 
     async def promote(self, candidate: Candidate | int) -> bool:
