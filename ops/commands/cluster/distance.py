@@ -67,7 +67,8 @@ async def leader_zone(
 ) -> int:
     """Prefer the nodes of one zone as leaders. Without ZONE, print the preferred zone.
 
-    Programs in that zone then save a round trip in each call. Other zones lead while it is down.
+    Programs in that zone then save a round trip in each call. While that zone is down, nodes in other zones
+    lead.
 
     Parameters
     ----------

@@ -66,7 +66,7 @@ _FIRST: Final = (
     "primitives",
 )
 _HIDDEN: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
-"""Fields of a group that its table of replicas shows instead."""
+"""Fields that ``group show`` omits from the group's record, because its table of replicas shows them."""
 _CREATED: Final = f"{UNFINISHED_MOVES}; the same command again would create further groups"
 
 
@@ -235,7 +235,8 @@ def _check_group(shard_map: ShardMap, group: int) -> None:
 
 
 def _node(shard_map: ShardMap, group: int, text: str) -> int:
-    """The id of a node, from its name or number. Raises Failure unless it has a replica of the group."""
+    """Returns the id of the node whose name or number is ``text``. Raises Failure if that node has no replica
+    of the group."""
     for _, node in shard_map.groups[GroupId(group)].replicas:
         if text in (node_name(shard_map, node), str(node)):
             return node
@@ -244,7 +245,8 @@ def _node(shard_map: ShardMap, group: int, text: str) -> int:
 
 
 async def _shown_process(client: Client, common: CommonOptions) -> str:
-    """The active process on a database, which a table names in place of its node; otherwise empty."""
+    """Returns the name of the active process of a database-backed cluster, which tables show instead of the
+    node's name. Returns "" for other clusters and other output formats."""
     if common.write != "table" or len((await client.shard_map()).nodes) > 1:
         return ""
     status = await client.status()
@@ -252,7 +254,7 @@ async def _shown_process(client: Client, common: CommonOptions) -> str:
 
 
 async def _rows(client: Client) -> list[Row]:
-    """The rows of ``group ls``."""
+    """Fetches the rows that ``group ls`` prints."""
     shard_map = await client.shard_map()
     return [_row(shard_map, one) for one in await client.admin("groups")]
 
@@ -263,7 +265,7 @@ def _unanswered(rows: Sequence[Row]) -> list[str]:
 
 
 def _row(shard_map: ShardMap, report: GroupReport) -> Row:
-    """A row of ``group ls``; without an answer of the leader, it has nulls."""
+    """Builds a row of ``group ls``. If the group's leader did not answer, its fields are null."""
     return {
         **report,
         "leader": node_name(shard_map, report.get("leader")),

@@ -1,4 +1,4 @@
-"""``quorate kubernetes``: what the pods of a cluster run, and the controller.
+"""``quorate kubernetes``: the commands that run in a cluster's pods, and the controller.
 
 The [Helm charts](docs/run/kubernetes.md) run these commands for you. To run one outside a pod, start
 `kubectl proxy` and add `--server http://127.0.0.1:8001`.
@@ -172,7 +172,8 @@ async def controller(
 
 
 def _read(config: Path, data: Path, zone: str) -> Options:
-    """The settings that all pods share. Raises Failure."""
+    """Reads the settings that all pods share, and adds this pod's data directory and labels. Raises
+    Failure."""
     import msgspec
 
     options = read_file(config, with_data=False)
@@ -198,12 +199,14 @@ def _host_label(host: str) -> str:
 
 
 def _has_ipv6() -> bool:
-    """Whether the pod has an IPv6 address. Others may then use it, even if the pod has IPv4, too."""
+    """Whether the pod has an IPv6 address. Peers may then connect over IPv6, even if the pod also has an IPv4
+    address."""
     return ":" in (own_address(ipv6=True) or "")
 
 
 def _at_ipv6(options: Options) -> dict[str, str]:
-    """The addresses that mean all IPv4 addresses of a pod, as ``[::]``, which means IPv4 and IPv6."""
+    """Returns the settings that listen on a wildcard address, rewritten to ``[::]``, which accepts both IPv4
+    and IPv6."""
     given = {name: getattr(options, name) for name in ("listen", "peer", "admin", "health", "grpc")}
     if isinstance(options.etcd, str) and "/" not in options.etcd:  # One address, as the chart writes it.
         given["etcd"] = options.etcd

@@ -1,7 +1,9 @@
-"""Counts leaderships, and waits until they are where they belong, for ``rebalance`` and ``member drain``.
+"""Counts leaderships, and waits until they have moved to the right nodes, for ``rebalance`` and ``member
+drain``.
 
-Leaders hand over by themselves, but slowly, and for minutes not at all if they have just done so. That
-protects a cluster from a node that keeps failing. An operator who asks for balance should not wait for it.
+Leaders transfer leadership on their own, but slowly, and they wait for minutes after a recent transfer. That
+protects a cluster from a node that keeps failing. An operator who asks for balance should not have to wait
+that long.
 """
 
 from __future__ import annotations
@@ -31,12 +33,12 @@ LOOK_S: Final = 0.25
 ANSWER_S: Final = 4.0
 COUNT_S: Final = 1.0
 MOVED_AT_ONCE: Final = 16
-"""The calls of a group wait for a moment while its leadership moves."""
+"""Limits the leadership transfers per poll, because a transfer briefly stalls the group's calls."""
 
 
 async def move_leaderships(client: Client) -> Cluster:
-    """Waits until every group is led by its preferred node, if that can lead, or the balancer is paused.
-    Returns the cluster as it is then."""
+    """Moves each group's leadership to its preferred node, if that node can lead. Waits until all have moved
+    or the balancer is paused, and returns the cluster's latest description."""
     observer, total = Observer(SessionIds()), 0
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
@@ -51,15 +53,17 @@ async def move_leaderships(client: Client) -> Cluster:
                 if not moves:
                     return cluster
                 for group, node in list(moves.items())[:MOVED_AT_ONCE]:
-                    # The group may be between two leaders, or changing. The next look shows the outcome.
+                    # The group may be electing a leader or changing its members. The next poll shows the
+                    # outcome.
                     with suppress(Unavailable, Overloaded, OutcomeUnknown, ProtocolError):
                         await client.admin("group-transfer", group, node)
             await trio.sleep(LOOK_S)
 
 
 async def until_drained(client: Client, host: str) -> list[int]:
-    """Waits until a drained host leads only groups that no other node can lead, and returns those. With
-    NOPaxos, it also waits until the host is the sequencer of no other group."""
+    """Waits until a drained host leads only groups that no other node can lead, and returns those groups.
+    With NOPaxos, also waits until the host is no longer the sequencer of any group that another node
+    leads."""
     observer, total = Observer(SessionIds()), 0
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
@@ -91,8 +95,8 @@ async def until_drained(client: Client, host: str) -> list[int]:
 
 
 async def count_led(client: Client, cluster: Cluster) -> dict[int, int | None]:
-    """Returns how many data groups each node leads, or None if the answers do not tell. Followers tell that
-    of a leader that does not answer."""
+    """Returns how many data groups each node leads, with None for a node whose count is unknown. If a leader
+    does not answer, its groups are counted from its followers' reports."""
     connected = [node["node"] for node in cluster["nodes"] if node["connected"]]
     statuses = await _statuses(client, connected)
     replicas = [replica for status in statuses.values() for replica in status["groups"]]
@@ -146,7 +150,8 @@ def _sequenced_by(nodes: set[int], answers: Mapping[int, NodeObservation], silen
 
 
 def _heirs(cluster: Cluster, answers: Mapping[int, NodeObservation], group: int) -> set[int]:
-    """The nodes that could take a group from a drained node, if they have a replica of it."""
+    """The nodes that could take over a group's leadership from a drained node, provided that they have a
+    replica of the group."""
     return {
         node["node"]
         for node in cluster["nodes"]
@@ -159,14 +164,15 @@ def _heirs(cluster: Cluster, answers: Mapping[int, NodeObservation], group: int)
 
 
 def _to_move(answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]]) -> dict[int, int]:
-    """The data groups that their preferred nodes could lead but do not, with those nodes."""
+    """Maps each data group to its preferred node, if that node could lead the group but does not."""
     found = {}
     statuses = [answer["status"] for answer in answers.values()]
     running = {peer["node"] for status in statuses for peer in status["nodes"] if peer["connected"]}
     for node, answer in answers.items():
         status = answer["status"]
         reached = {peer["node"] for peer in status["nodes"] if peer["connected"]}
-        if is_unfit(answer) or not reached.issuperset(running):  # It would hand its groups over again.
+        # This node would give up the leadership again.
+        if is_unfit(answer) or not reached.issuperset(running):
             continue
         for one in status["groups"]:
             its = replicas.get(one["group"], ())

@@ -12,7 +12,7 @@ $ quorate quota remove shop
 ## quota ls
 
 The columns are the namespace, its `keys`, their `quota`, and whether any limit is `reached`. Then come
-`bytes`, `waiting_calls` and `watches`, each with its quota. A table leaves out those that no namespace
+`bytes`, `waiting_calls` and `watches`, each with its quota. A table omits the resources that no namespace
 limits. The last columns are the age of the count's oldest part in seconds, and whether it is `stale`.
 """
 
@@ -33,7 +33,7 @@ app: Final = App("quota", help="Quotas of namespaces: set, list, remove.")
 _Limit = Annotated[Whole | None, Parameter(metavar="N")]
 _QUOTAS: Final = (Column("namespace"), Column("keys"), Column("quota"), "reached")
 _OTHERS: Final = tuple((kind, f"{kind}_quota") for kind in KINDS[1:])
-"""The columns of each kind but the keys."""
+"""The usage column and the quota column of every resource except keys."""
 
 
 @app.command
@@ -75,7 +75,7 @@ async def set_(
             text = f"{flag(kind)} {limit}: expected 1 or more"
             raise UsageError(f"{text}; `quorate quota remove` removes a quota")
     async with changing(common) as client:
-        if limits.keys() == {Kind.KEYS}:  # Nodes of an older release know this request only.
+        if limits.keys() == {Kind.KEYS}:  # Nodes of an older release know only ``quota-set``.
             answer = await administer(client, "quota-set", namespace, keys)
         else:
             pairs = [part for pair in limits.items() for part in pair]
@@ -93,7 +93,7 @@ async def remove(
 ) -> int:
     """Remove the quotas of a namespace.
 
-    Exit code 3: it has none.
+    Exit code 3: the namespace has no such quota.
 
     Parameters
     ----------
@@ -121,7 +121,8 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     async with reading(common) as client:
         answer = await administer(client, "quotas")
     rows = answer["quotas"]
-    # A table for people leaves out what no namespace limits. Programs find each column at its place.
+    # The table format omits resources that no namespace limits. Other formats keep every column in a fixed
+    # position.
     shown = [
         column
         for used, quota in _OTHERS

@@ -41,7 +41,8 @@ _PARTS: Final = ("group", "id", "number", "timeout_ms", "heard_ms_ago", "ending"
 
 
 def _write(format: Format, sessions: Sequence[Row], own: Sequence[str | Column]) -> None:
-    """Prints sessions. ``own``: the first columns. ``holdings`` counts what a session holds or waits for."""
+    """Prints sessions as rows that start with ``leading_columns``. The field ``holdings`` counts both what a
+    session holds and what it waits for."""
     if format == "table":
         rows = [{**one, "held": one["holdings"] - (one["waiting"] or 0)} for one in sessions]
         write_rows(format, (*own, *_HOLDINGS, *_TIMES), rows)
@@ -89,7 +90,8 @@ async def show(id: SessionId, /, *, common: CommonOptions = DEFAULTS) -> int:
 async def end(id: SessionId, /, *, common: CommonOptions = DEFAULTS) -> int:
     """End a session: its client can no longer renew it, and its locks are released when it expires.
 
-    The client is notified before that, in time to stop its work. Exit code 3: there is no such session.
+    The client is notified before the locks are released, in time to stop its work. Exit code 3: there is no
+    such session.
 
     Parameters
     ----------
@@ -116,7 +118,8 @@ def _checked(id: str) -> str:
 
 
 async def _find(client: Client, beginning: str) -> str | None:
-    """The id that has this prefix, or None. Raises Failure if several sessions match."""
+    """Returns the session id that has this prefix, or None if none has it. Raises Failure if several sessions
+    match."""
     if len(beginning) == _ID_LENGTH:
         return beginning
     every = registrations(client, partial(administer, client))

@@ -56,7 +56,8 @@ _RANGES: Final = ("first", "last", "group", "epoch", Column("leader"))
 async def map_(*, ranges: Flag = False, common: CommonOptions = DEFAULTS) -> int:
     """List the groups with their share of the 16,384 slots, their leaders and their replicas.
 
-    The answering node may not know the leader of a group without a replica there: `quorate group ls` asks.
+    The answering node may not know the leader of a group of which it has no replica. `quorate group ls` asks
+    the leaders themselves.
 
     Parameters
     ----------
@@ -142,7 +143,8 @@ def _runs(shard_map: ShardMap) -> list[Row]:
 
 
 def node_name(shard_map: ShardMap, node: int | None) -> str | None:
-    """A node's name, or its number if the map does not have it; None for None."""
+    """Returns a node's name, or its number as text if the shard map lacks the node. Returns None if ``node``
+    is None."""
     if node is None:
         return None
     info = shard_map.nodes.get(NodeId(node))
@@ -150,7 +152,7 @@ def node_name(shard_map: ShardMap, node: int | None) -> str | None:
 
 
 def replicas_of(shard_map: ShardMap, group: int) -> list[str | None]:
-    """The names of a group's nodes."""
+    """The names of the nodes that have a replica of the group."""
     return [node_name(shard_map, node) for _, node in shard_map.groups[GroupId(group)].replicas]
 
 
@@ -160,7 +162,8 @@ def _place(shard_map: ShardMap, slot: int, partition: int | None) -> Row:
 
 
 def places_of(shard_map: ShardMap, info: PrimitiveDescription, key: Key | None = None) -> list[Row]:
-    """The places of a primitive's partitions, or only of the one that holds ``key``."""
+    """Returns the slot, group and nodes of each of a primitive's partitions, or only of the partition that
+    holds ``key``."""
     partitions = info["partitions"]
     if key is not None and not info["pinned"]:
         at = partition_of_key(shard_map.salt, encode_key(key), len(partitions))

@@ -43,7 +43,7 @@ app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, r
 
 
 def _sized(size: int) -> str:
-    """A size for people."""
+    """Formats a number of bytes in a human-readable unit, such as "1.5 MiB"."""
     number = float(size)
     for unit in ("bytes", "KiB", "MiB", "GiB"):
         if number < 1024:
@@ -70,7 +70,8 @@ async def save(
     """
     if keep is not None and not target.is_dir():
         raise UsageError(f"--keep needs a directory that exists, and {target} is none")
-    from quorate.ops.backups.saving import save as save_backup  # loads a part of the node
+    # Imported late, because it loads node modules.
+    from quorate.ops.backups.saving import save as save_backup
 
     async with waiting(common) as client:
         with Progress("groups saved", guesses=False) as progress:
@@ -156,8 +157,8 @@ def restore(
         The protocol of the data groups: raft or nopaxos. Default: as in the backup.
     lock_wait
         The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
-        none holds any. Default: the longest session timeout in the data, or lease of up to 5m; at least 10s.
-        Leases of up to 5m, or up to this time, are revoked with their keys.
+        no program holds a lock. Default: the longest session timeout in the data, or lease of up to 5m; at
+        least 10s. Leases of up to 5m, or up to this time, are revoked with their keys.
     """
     from quorate.ops.backups.restoring import newest
     from quorate.ops.backups.restoring import restore as restore_backup

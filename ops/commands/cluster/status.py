@@ -60,15 +60,16 @@ from quorate.shards.engine.health.reachability import CUT
 HASHES_TIMEOUT_S: Final = 600.0
 """The default timeout with ``--hashes``. A node stops waiting 20 s after the last hash it received."""
 CONDITION_S: Final = 2.0
-"""Nodes that take longer to answer count as down."""
+"""A node that takes longer than this to answer counts as down."""
 _SPARE_S: Final = 0.1
 """The command stops waiting for hashes this long before its timeout."""
 NAMED_MAX: Final = 8
-"""Groups or replicas in an error message."""
+"""The most groups or replicas that an error message lists."""
 
 _NODES: Final = ("node", "name", "client", "peer", Column("connected"))
 _RELEASES: Final = ("node", "name", *RELEASE)
-"""``simple`` prints rows of their own, because scripts count the columns of ``_NODES``."""
+"""``-w simple`` prints releases as separate rows, because scripts rely on the number of columns in
+``_NODES``."""
 _GROUPS: Final = (
     "group",
     "role",
@@ -103,13 +104,13 @@ _PROCESS: Final = (
     "refused",
     Column("elections_won", title="elections won"),
 )
-"""The format ``table`` prints this in place of ``_USAGE`` and ``_COUNTS``."""
+"""The columns that the ``table`` format prints instead of ``_USAGE`` and ``_COUNTS``."""
 _REASONS: Final = ("weight", "text", "more")
 _ALARMS: Final = ("group", "machine", "class", "differs")
 _HASHES: Final = ("group", "revision", "rows", "replicas", Column("equal"), "hash")
 
 _Table = tuple[str, Columns, Sequence[Row]]
-"""The kind of the rows, which ``simple`` prints first in each line; the columns; and the rows."""
+"""A table as (kind, columns, rows). ``-w simple`` prints the kind at the start of each line."""
 
 
 class FullStatus(JudgedStatus, Hashes):
@@ -143,7 +144,7 @@ async def status(*, hashes: Flag = False, replicas: Flag = False, common: Common
 
         first = await (_with_hashes(look) if hashes else look())
         status = await after_elections(first, _is_final, look)
-    # Hashes stay true when leaders change, and may have taken minutes, so only the first request has them.
+    # Only the first request asks for hashes: they may take minutes, and they stay valid when leaders change.
     for key in ("hashes", "hashes_missing", "hashes_left_out"):
         if key in first:
             status[key] = first[key]
@@ -159,8 +160,8 @@ async def status(*, hashes: Flag = False, replicas: Flag = False, common: Common
 
 
 async def _with_hashes(look: Callable[..., Awaitable[FullStatus]]) -> FullStatus:
-    """The status with hashes. If they do not arrive before the timeout, a status without them that was
-    taken shortly before: it may show why."""
+    """Fetches the status with hashes. If the hashes do not arrive in time, returns a status without them,
+    fetched shortly before the timeout, which may show the cause."""
     limit = trio.current_effective_deadline() - _SPARE_S
     found: list[FullStatus] = []
 
@@ -178,14 +179,15 @@ async def _with_hashes(look: Callable[..., Awaitable[FullStatus]]) -> FullStatus
 
 
 def _leaderless(status: FullStatus) -> Sequence[int]:
-    """The groups of the cluster without a leader. The node that answers may have no replica of them."""
+    """The cluster's groups that have no leader, including groups of which the answering node has no
+    replica."""
     return status["led"]["leaderless"] if "led" in status else ()
 
 
 def _is_final(status: FullStatus) -> bool:
-    """Whether the command stops asking: all groups have leaders and their replicas follow, or at least half
-    of the nodes are down. Its peers take a second to dial a node that has just started, which looks like a
-    broken link."""
+    """Whether the command can stop polling: all groups have leaders and their replicas follow, or at least
+    half of the nodes are down. A broken link is never final, because peers take a second to connect to a node
+    that has just started."""
     if any(reason["text"].endswith(CUT) for reason in status.get("health", ())):
         return False
     is_led = status["ready"] and not _leaderless(status) and not status.get("led", {}).get("unproven")
@@ -215,13 +217,13 @@ def check_replicas(status: FullStatus) -> None:
         text = f"a replica is missing, down, misplaced, cut off or behind in group {_named(incomplete)}"
         cause = "".join(f". {printable(line)}" for line in status.get("awaited", [])[:1])
         raise Failure(f"{text}; stop no node now{cause}", UNAVAILABLE)
-    # Waiting cannot change this, so a script that restarts such a cluster must not wait for ever.
+    # Only warn: waiting cannot add replicas, so a script that restarts such a cluster would wait forever.
     if (fragile := status["led"].get("fragile")) and "database" not in status:
         notice(f"fewer than 3 copies of group {_named(fragile)}: calls wait while one is stopped")
 
 
 def compare(hashes: Sequence[Hash]) -> list[Row]:
-    """One row for each group: how many replicas sent a hash, and whether all hashes are equal."""
+    """Returns one row for each group: how many replicas sent a hash, and whether all hashes are equal."""
     groups: dict[int, list[Hash]] = {}
     for one in hashes:
         groups.setdefault(one["group"], []).append(one)
@@ -299,7 +301,8 @@ def _cluster_table(status: FullStatus) -> Iterator[_Table]:
 
 
 def _node_table(status: FullStatus) -> _Table:
-    """A node that is up but reports no version must not look like one that is down."""
+    """Builds the table of nodes. A node that is up but reports no release shows "unknown", so that it does
+    not look down."""
     up = {node["node"] for node in running(status)}
     rows = [
         {**node, "release": node.get("release") or ("unknown" if node["node"] in up else None)}
@@ -325,7 +328,7 @@ def _write_tables(status: FullStatus, compared: Sequence[Row]) -> None:
     names: dict[int | None, str] = {node["node"]: node["name"] for node in nodes}
     groups = [{**group, "leader": names.get(group["leader"], group["leader"])} for group in status["groups"]]
     tables: list[_Table] = [*database_tables(status.get("database"))] or [_node_table(status)]
-    tables[1:1] = _cluster_table(status)  # Its level belongs next to those of the nodes.
+    tables[1:1] = _cluster_table(status)  # Show the cluster's feature level right below the nodes' levels.
     tables.append(("group", _GROUPS, groups))
     if usage := status.get("usage"):
         process = {"node": names.get(status["node"]), **usage, **status.get("counts", {})}

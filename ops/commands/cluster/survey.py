@@ -1,4 +1,4 @@
-"""The status of every node, asked of each one directly."""
+"""Asks each node directly for its status."""
 
 from __future__ import annotations
 
@@ -15,22 +15,23 @@ from quorate.router.wire.status import Node, NodeStatus
 
 
 async def status_of(client: Client) -> NodeStatus:
-    """``Client.status``, with its type."""
+    """Calls ``Client.status``, and casts the result to ``NodeStatus``."""
     return cast(NodeStatus, await client.status())
 
 
 async def ask_directly(nodes: Iterable[Node], identity: Identity, limit_s: float) -> dict[int, NodeStatus]:
-    """The status of each of these nodes that answers within ``limit_s``, over a connection of its own."""
+    """Asks each of these nodes for its status over a separate connection. Returns the answers that arrive
+    within ``limit_s``, by node id."""
     answers: dict[int, NodeStatus] = {}
 
     async def ask(node: Node) -> None:
         try:
             async with attach([node["client"]], **identity) as client:
-                await client.reach()  # It fails at once if nothing listens there.
+                await client.reach()  # Fails at once if nothing listens at the address.
                 status = await status_of(client)
         except QuorateError:
-            return  # The caller misses its answer.
-        if status["node"] == node["node"]:  # Otherwise the client had lost this one, and asked another.
+            return  # Leave this node out of the result.
+        if status["node"] == node["node"]:  # The client may have failed over to another node.
             answers[node["node"]] = status
 
     with trio.move_on_after(limit_s):
@@ -44,13 +45,15 @@ class Survey:
     """Asks every node for its status, over connections that :meth:`run` keeps open. Used by one task."""
 
     def __init__(self, client: Client, identity: Identity | None = None) -> None:
-        """``identity`` is that of ``client``."""
+        """``identity`` holds the credentials and token that ``client`` uses; the connections to the other
+        nodes use them too."""
         self._first: Final = client
         self._identity: Final = identity or Identity(credentials=None, token=None)
         self._clients: Final[dict[str, Client]] = {}
         """A client for each node, by the node's address."""
         self._ready: Final[dict[str, trio.Event]] = {}
-        self._send, self._receive = trio.open_memory_channel[str](math.inf)  # as many as there are nodes
+        # holds at most one address per node
+        self._send, self._receive = trio.open_memory_channel[str](math.inf)
         self.status = cast(NodeStatus, {"nodes": []})
         """The last status of the node to which ``client`` is connected. Complete after :meth:`ask`."""
         self._answers: Mapping[int, NodeStatus] = {}
@@ -67,15 +70,16 @@ class Survey:
                 nursery.start_soon(self._keep, address)
 
     async def _keep(self, address: str) -> None:
-        # Logs nothing: the page shows which nodes are down.
+        # Connection failures are not logged, because the `top` page shows which nodes are down.
         async with attach([address], **self._identity) as client:
             self._clients[address] = client
             self._ready[address].set()
             await trio.sleep_forever()
 
     async def ask(self, limit_s: float) -> tuple[list[Node], dict[int, NodeStatus]]:
-        """The nodes of the cluster, and the status of each that answers within ``limit_s``. Only the first
-        survey waits for a node to answer; later ones show a cluster that is down."""
+        """Returns the cluster's nodes, and the status of each node that answers within ``limit_s``. Only the
+        first call waits indefinitely for the node list; later calls reuse the old list if the cluster is
+        down."""
         with trio.move_on_after(limit_s if self.status["nodes"] else math.inf):
             self.status = await status_of(self._first)
         nodes = self.status["nodes"]

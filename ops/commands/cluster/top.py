@@ -37,7 +37,8 @@ from quorate.shards.engine.health.rates import Statuses, frame
 
 INTERVAL_S: Final = 1.0
 _PATIENCE_S: Final = 1.0
-"""With the usual election timeout, a node that takes longer to answer is shown as down."""
+"""A node that takes longer than this to answer is shown as down. It scales with the cluster's election
+timeout."""
 _MAP_S: Final = 3.0
 
 
@@ -80,8 +81,9 @@ async def _frames(
 ) -> AsyncGenerator[Row, None]:
     before: Statuses | None = None
     before_at = trio.current_time()
-    with trio.move_on_after(_MAP_S), suppress(QuorateError):  # A node that is not ready is shown, too.
-        await client.shard_map()  # The election timeout comes with it.
+    # Continue on failure: a node that is not ready is shown too.
+    with trio.move_on_after(_MAP_S), suppress(QuorateError):
+        await client.shard_map()  # The shard map carries the cluster's election timeout.
     while True:
         now = trio.current_time()
         patience_s = _PATIENCE_S * client.driver.core.settings.election_ms / ELECTION_MS
@@ -91,7 +93,7 @@ async def _frames(
             verdict = await condition.ask(survey.status, patience_s)
         page = frame(nodes, answers, before, now - before_at)
         if "database" in survey.status:
-            page.setdefault("database", None)  # No process answers.
+            page.setdefault("database", None)  # None means that no process answered.
         yield {**page, **verdict}
         before, before_at = answers, now
         await trio.sleep_until(now + interval_s)

@@ -1,4 +1,4 @@
-"""The page of ``quorate top``: what fits into a terminal, the most important first."""
+"""Lays out the page of ``quorate top``. If the terminal is small, the most important parts are kept."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ SLOW_MAX: Final = 2
 SLOW_S: Final = 60.0
 """A page shows slow calls for this long."""
 GROUPS_MIN: Final = 3
-"""Groups of a small terminal that take precedence over waiting sessions and slow calls."""
+"""In a small terminal, this many groups take precedence over waiting sessions and slow calls."""
 _TABLE_LINES: Final = 3
-"""Titles, rule, and the empty line before them."""
+"""The lines that a table needs besides its rows: an empty line, the column titles and a rule."""
 
 
 class Page(Frame, Verdict):
@@ -62,7 +62,7 @@ GROUPS: Final = (
     Column("replicas"),
 )
 _SIMPLE_GROUPS: Final = tuple(column for column in GROUPS if column.name != "reads_s")
-"""Scripts count the columns of ``-w simple``, so it gets no new ones."""
+"""Scripts rely on the column positions of ``-w simple``, so new columns are left out of that format."""
 _DISPENSABLE: Final = (
     "client",
     "groups",
@@ -77,7 +77,7 @@ _DISPENSABLE: Final = (
     "schema",
     "release",
 )
-"""Columns that a narrow terminal does without, the first ones first."""
+"""Columns to drop when the terminal is too narrow, in the order in which they are dropped."""
 
 
 def heading(shown: Page) -> str:
@@ -114,7 +114,7 @@ def fitted(console: Console, shown: Page) -> RenderableType:
 
 
 def simple(shown: Page) -> str:
-    """Nodes and groups for shells."""
+    """Formats the nodes and groups for ``-w simple``, which shell scripts read."""
     parts: list[tuple[str, Sequence[Column], Sequence[Row]]] = [
         ("node", NODES, shown["nodes"]),
         ("group", _SIMPLE_GROUPS, shown["groups"]),

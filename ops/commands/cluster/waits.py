@@ -1,8 +1,9 @@
-"""The clients of operators' commands. If a command has to wait, they say for which node, and what to do.
+"""Clients for operator commands. If a command has to wait, its client reports which node it waits for, and
+what to do.
 
-They wrap those of ``ops/cli/common.py``. Beside a slow command, a task judges the cluster as ``status`` does.
-So the cause is known by the time that the command fails, and its timeout holds.
-``shards/engine/health/waits.py`` words the cause.
+These functions wrap the clients of ``ops/cli/common.py``. While a slow command runs, a background task checks
+the cluster's health as ``status`` does. The cause is then already known when the command fails, so reporting
+it does not extend the timeout. ``shards/engine/health/waits.py`` builds the text of the cause.
 """
 
 from __future__ import annotations
@@ -25,33 +26,35 @@ from quorate.router.client.client import Client
 from quorate.router.wire.status import Node, NodeStatus
 
 FIRST_LOOK_S: Final = 1.0
-"""A command that ends sooner sends no additional request."""
+"""Delay before the first health check, so that a quick command sends no additional request."""
 LOOK_S: Final = 3.0
 ANSWER_S: Final = 2.0
 TELL_S: Final = 10.0
-"""A command that goes on waiting prints new causes this often."""
+"""While a command keeps waiting, it prints any new causes at this interval."""
 CAUSES_MAX: Final = 3
 
 
 def reading(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
-    """A client for a command that only reads."""
+    """Opens a client for a command that only reads. The client reports why the command waits."""
     return _explaining(plain.reading(common))
 
 
 def changing(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
-    """A client for a command that writes."""
+    """Opens a client for a command that writes. The client reports why the command waits."""
     return _explaining(plain.changing(common))
 
 
 def waiting(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
-    """A client for a command that only ``--timeout`` limits."""
+    """Opens a client for a command that has no timeout unless ``--timeout`` is given. The client reports why
+    the command waits."""
     return _explaining(plain.waiting(common))
 
 
 def tell_cause(cause: str) -> None:
     """Prints why a command is waiting."""
     text = f"waiting: {printable(cause)}"
-    if os.isatty(2):  # A progress bar makes room only for lines that pass through the stream.
+    # On a terminal, write through sys.stderr, so that a progress bar can make room for the line.
+    if os.isatty(2):
         sys.stderr.write(f"quorate: {text}\n")
     else:
         notice(text)
@@ -71,7 +74,7 @@ async def _explaining(connection: AbstractAsyncContextManager[Client]) -> AsyncI
 
 
 class _Causes:
-    """Why one command is waiting."""
+    """Tracks and prints the reasons why one command is waiting."""
 
     def __init__(self) -> None:
         self._latest: Sequence[str] = ()
@@ -86,7 +89,8 @@ class _Causes:
 
     @asynccontextmanager
     async def following(self, client: Client) -> AsyncIterator[None]:
-        """Keeps the causes up to date during a block, whose exception it does not wrap in a group."""
+        """Keeps the causes up to date while the ``async with`` block runs. An exception from the block
+        propagates without an ExceptionGroup around it."""
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._look, client)
@@ -105,18 +109,21 @@ class _Causes:
 
     async def _look(self, client: Client) -> None:
         await trio.sleep(FIRST_LOOK_S)
-        from quorate.ops.commands.cluster.condition import Condition  # Quick commands need not load it.
+        # Imported late, so that quick commands start faster.
+        from quorate.ops.commands.cluster.condition import Condition
 
         condition = Condition(client, _ask_none)
         while True:
             try:
                 verdict = await condition.ask(await status_of(client), ANSWER_S)
-            except QuorateError:  # The command meets the same error, or does not depend on this request.
+            # Ignore it: the command either gets the same error itself, or is not affected.
+            except QuorateError:
                 verdict = {}
             self._latest = verdict.get("awaited", [])[:CAUSES_MAX]
             await trio.sleep(LOOK_S)
 
 
 async def _ask_none(nodes: Sequence[Node]) -> dict[int, NodeStatus]:
-    """Opens no further client: it would read the credentials again, which may have come from a pipe."""
+    """Returns no statuses instead of asking nodes directly. Another client would read the credentials again,
+    which fails if they came from a pipe."""
     return {}

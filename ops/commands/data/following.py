@@ -36,8 +36,9 @@ async def until_ended(
     *,
     count: int | None,
 ) -> int:
-    """Calls ``take`` with each row until ``count`` rows, a signal, the timeout or the end of ``rows``.
-    Returns the exit code: the timeout is an error only if ``count`` rows were expected."""
+    """Calls ``take`` with each row. Stops after ``count`` rows, on a signal, at the timeout, or at the end of
+    ``rows``. Returns the exit code: the timeout is an error only if ``count`` is given and fewer rows
+    arrived."""
     ended: list[int] = []
     left = math.inf if count is None else count
     async with trio.open_nursery() as nursery:
@@ -60,7 +61,7 @@ async def until_ended(
 async def follow(
     common: CommonOptions, live: Live, rows: AsyncGenerator[Row, None], *, count: int | None = None
 ) -> int:
-    """Prints ``rows`` as they come; see :func:`until_ended`."""
+    """Prints ``rows`` as they arrive, until :func:`until_ended` stops. Returns the exit code."""
     with LiveWriter(common.write, live) as writer:
         return await until_ended(common, rows, writer.write, count=count)
 

@@ -57,7 +57,7 @@ from quorate.router.client.namespaces import Namespaces
 app: Final = App("namespace", help="Namespaces: list them, or delete one with all its primitives.")
 
 COUNTED_MAX: Final = 1000
-"""Primitives that `delete` counts for its question."""
+"""`delete` counts at most this many primitives for its confirmation prompt."""
 _COLUMNS: Final = (Column("namespace", lambda name: name or "(default)"), "primitives")
 
 
@@ -118,7 +118,8 @@ async def delete(
 
 
 def _chosen(namespace: str | None, default: bool) -> str:
-    """The namespace to delete. An empty name, as of an unset shell variable, is not the default one."""
+    """Returns the namespace to delete. An empty name, which may come from an unset shell variable, raises
+    UsageError instead of selecting the default namespace."""
     if default:
         if namespace:
             raise UsageError(f"--default and the name {namespace!r} cannot be used together")
@@ -138,7 +139,8 @@ async def _count(client: Client, namespace: str, limit: int) -> int:
 
 
 async def _delete(client: Client, common: CommonOptions, namespace: str) -> int:
-    """Deletes the primitives, and returns how many. If it ends early, it says how far it came."""
+    """Deletes the namespace's primitives, and returns how many. If it fails or is interrupted, it reports how
+    many it has deleted."""
     deleted = 0
     scope = trio.move_on_after(common.limit_s)
 
@@ -158,7 +160,7 @@ async def _delete(client: Client, common: CommonOptions, namespace: str) -> int:
             return await Namespaces(client.driver).delete(namespace, advance)
     except QuorateError as error:
         code, text = explain(error)
-        code = UNKNOWN if code == UNAVAILABLE else code  # That code would promise that nothing has changed.
+        code = UNKNOWN if code == UNAVAILABLE else code  # UNAVAILABLE would promise that nothing has changed.
         raise Failure(f"{text}; {unfinished()}" if deleted else text, code) from None
     except (KeyboardInterrupt, trio.Cancelled):
         notice(unfinished())

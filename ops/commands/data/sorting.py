@@ -25,8 +25,8 @@ TOGETHER: Final = (
 
 
 def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], Row]) -> None:
-    """Adds the commands about the order of ``things``, such as "entries". ``shown`` makes a row of
-    an item."""
+    """Adds the commands that depend on order: list, count, remove a range, and pop. ``things`` names the
+    items in help texts, such as "entries". ``shown`` converts an item to a row."""
 
     async def items(
         handle: Any,
@@ -73,7 +73,7 @@ def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], R
         if item is None:
             return None
         row = shown(item)
-        # A single value is a plain answer, as that of `map get` is.
+        # A single column is printed as a bare value, as `map get` prints it.
         return answer_in_columns(row, columns, [row]) if len(columns) > 1 else answer_with(**row)
 
     columns = tuple(shown((None, None)))
@@ -92,7 +92,7 @@ def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], R
 
 
 def check_removal(start: Any, end: Any, prefix: Any) -> None:
-    """Raises UsageError if a range to be removed would be everything, as for an unset shell variable."""
+    """Raises UsageError if the range to remove covers everything, which an unset shell variable can cause."""
     if start is None and end is None and prefix is None:
         raise UsageError("name a range or a prefix, or use `clear` to remove everything")
     if prefix in ("", b""):

@@ -135,7 +135,7 @@ def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: GlobalFormat =
 
     This adds it to a revocation list in ca.crt, and prints the length of the list. Copy that file to all
     nodes: within two seconds they refuse the certificate, and close its connections. Only then create a new
-    one, with --force.
+    certificate, with --force.
 
     etcd clients cannot read the list, so ca-certificates-only.pem has the same certificates without it.
 

@@ -27,7 +27,8 @@ from quorate.router.wire.answers import AccessPage
 app: Final = App("token", help="Tokens that authenticate clients: create, list, revoke.")
 _YEAR_10000_S: Final = 253_402_300_800
 _SENT_S_MAX: Final = 1 << 62
-"""A later end is sent as this one, which the cluster refuses with a reason."""
+"""Later expiry times are capped at this value, so that they can be sent. The cluster then refuses them with a
+clear error."""
 
 
 def _date(seconds: int | None) -> str:
@@ -77,7 +78,8 @@ async def create(
     text, token = new_token(user, note)
     ends = [] if expires is None else [min(token.created_s + math.ceil(expires), _SENT_S_MAX)]
     if file is not None:
-        _write(file, text)  # Before there is a token, so that none is lost if that is impossible.
+        # Write the file first, so that a failed write leaves no token in the cluster whose secret is lost.
+        _write(file, text)
     try:
         async with changing(common) as client:
             await administer(client, "token-add", *token, *ends)
@@ -117,7 +119,8 @@ async def revoke(id: TokenId, /, *, common: CommonOptions = DEFAULTS) -> int:
     id
         The token's id.
     """
-    if id.startswith(f"{HEAD}_"):  # Messages and the audit log would show its secret.
+    # Don't send a whole token: error messages and the audit log would show its secret.
+    if id.startswith(f"{HEAD}_"):
         text = "that is a whole token: give its id, which is the part between the first two underscores"
         raise Failure(text, NOT_FOUND)
 

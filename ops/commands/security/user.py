@@ -44,10 +44,10 @@ async def withdraw(
 ) -> Row:
     """Runs an operation that may take away the caller's own right to administer, and returns its answer.
 
-    The nodes cut a caller off as soon as they apply the change, which is before they answer. If the change
+    The nodes reject a caller as soon as they apply the change, which is before they answer. If the change
     concerns the caller, that refusal proves that it has worked. The client may also repeat the request at a
-    node that lags, and hear that nothing is left to remove. ``own_answer`` returns the answer for both cases,
-    or None if the change concerns another user.
+    node that lags, and be told that nothing is left to remove. ``own_answer`` returns the answer for both
+    cases, or None if the change concerns another user.
     """
     async with changing(common) as client:
         access = await access_summary(partial(administer, client))
@@ -96,7 +96,7 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
 
 @app.command
 async def remove(name: UserName, /, *, common: CommonOptions = DEFAULTS) -> int:
-    """Remove a user and the user's tokens. Clients that use one are disconnected within seconds.
+    """Remove a user and the user's tokens. Clients that use those tokens are disconnected within seconds.
 
     Exit code 3: there is no such user.
 

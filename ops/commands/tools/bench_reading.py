@@ -44,12 +44,12 @@ from quorate.ops.cli.tables import printable
 from quorate.router.extras import how_to_add
 
 NAMED: Final = 3
-"""Worse figures that the last line names."""
+"""The most worsened measurements that the final error message lists."""
 _CHANGED: Final = (Verdict.BETTER, Verdict.WORSE)
 
 
 def _part(text: str) -> float:
-    """``5%`` as 0.05."""
+    """Parses a percentage such as ``5%`` into a fraction such as 0.05. Raises ValueError."""
     try:
         number = float(text.removesuffix("%")) / 100
     except ValueError:
@@ -188,7 +188,8 @@ def _check_base(runs: list[Run], base: str) -> None:
 
 
 def _judged(found: Comparison, loads: Mapping[Shape, str], base: str | None) -> int:
-    """The exit code of a comparison. Raises Failure if there is nothing to compare, or a figure is worse."""
+    """Returns the exit code of a comparison. Raises Failure if there is nothing to compare, or if a
+    measurement is worse."""
     worse = found.of(Verdict.WORSE)
     if not worse and all(line.figure == FAILED_REPEATS for line in found.lines):
         raise Failure("there is nothing to compare: the two sides have no figure in common", FAILED)
@@ -214,7 +215,7 @@ def _change(part: float | None) -> str:
 
 
 def _write_page(runs: list[Run], output: Path, base: str) -> None:
-    """Draws the page, which takes some seconds, and saves it."""
+    """Renders the HTML report, which takes a few seconds, and saves it to ``output``."""
     check_writable(output)
     try:
         from quorate.bench.load.runs.page import page
@@ -276,7 +277,8 @@ def _side(figure: str, spread: Spread) -> dict[str, Any]:
 
 
 def _alone(alone: Iterable[Unmatched], loads: Mapping[Shape, str]) -> Iterator[str]:
-    """Loads that only one side has; those with the same figures share a line."""
+    """Yields a line for each load that only one side measured. Loads with the same measurements share a
+    line."""
     lines: dict[tuple[str, str, str, tuple[str, ...]], list[str]] = {}
     for one in alone:
         key = (one.side, one.subject, one.shape.workload, one.figures)
@@ -309,7 +311,8 @@ def _with_interval(ratio: dict[str, Any] | None) -> str:
 
 
 def _with_noise(side: dict[str, Any]) -> str:
-    """The median, and the spread of the repeats in percent. For failures, the mean."""
+    """Formats the median of the repeats, with their spread in percent. For failure counts, formats the mean
+    instead."""
     if "mean" in side:
         return format_figure(side["mean"])
     median = side["median"]

@@ -62,8 +62,8 @@ def run(
     Parameters
     ----------
     parties
-        Number of parties, 2 by default, if this command creates the barrier; an existing one must have as
-        many.
+        Number of parties, 2 by default, if this command creates the barrier; an existing barrier must have
+        the same number.
     session_timeout
         If this host fails, the others continue after this long.
     grace
@@ -95,7 +95,7 @@ async def wait(barrier: Barrier) -> Answer:
 
 @commands.change
 async def configure(barrier: Barrier, /, *, parties: Positive) -> Answer:
-    """Change the number of parties. Programs that name an earlier value keep working.
+    """Change the number of parties. Programs that still open the barrier with an earlier number keep working.
 
     Parameters
     ----------
@@ -108,7 +108,7 @@ async def configure(barrier: Barrier, /, *, parties: Positive) -> Answer:
 
 @commands.query
 async def show(barrier: Barrier) -> Answer | None:
-    """Print the number of parties and of those that wait, and whether the barrier is broken.
+    """Print the number of parties, how many of them wait, and whether the barrier is broken.
 
     Exit code 3: the barrier does not exist.
     """
@@ -121,7 +121,7 @@ async def show(barrier: Barrier) -> Answer | None:
 
 @commands.create
 async def abort(barrier: Barrier) -> Answer:
-    """Break the barrier: waiting commands fail, and so do later ones until it is reset."""
+    """Break the barrier: waiting commands fail, and so do later commands until the barrier is reset."""
     await barrier.abort()
     return Answer({"name": barrier.name, "broken": True})
 

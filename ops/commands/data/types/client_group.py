@@ -62,8 +62,8 @@ def join(
     signals that are sent to quorate. If the membership is lost while COMMAND runs, COMMAND gets TERM, and
     KILL after the grace period.
 
-    If another session has the member ID, the command waits until that one leaves, or until --timeout expires.
-    The exit code is that of COMMAND, or 4 if the timeout expired, or 8 if the membership was lost.
+    If another session has the member ID, the command waits until that session leaves, or until --timeout
+    expires. The exit code is that of COMMAND, or 4 if the timeout expired, or 8 if the membership was lost.
 
     Parameters
     ----------
@@ -110,7 +110,7 @@ async def show(group: Group, id: KeyArgument, /) -> Answer | None:
 async def forget(group: Group, id: KeyArgument, /) -> Answer | None:
     """Remove a lost member before its --stay time expires.
 
-    Exit code 3: the member is present, or there is none with that id.
+    Exit code 3: the member is not lost, or there is no member with that id.
     """
     return Answer({"name": group.name, "id": id, "forgotten": True}) if await group.forget(id) else None
 

@@ -27,7 +27,7 @@ app: Final = commands.app
 
 @commands.query
 async def get(counter: Counter) -> Answer:
-    """Print a counter; one that does not exist is 0."""
+    """Print a counter's value, or 0 if the counter does not exist."""
     return answer_with(name=counter.name, value=await counter.get())
 
 

@@ -33,7 +33,7 @@ app: Final = commands.app
 
 @commands.query
 async def get(numbers: CounterMap, key: KeyArgument, /) -> Answer:
-    """Print the number of a key; one without an entry is 0."""
+    """Print the number stored for a key, or 0 if the key has no entry."""
     return answer_with(key=key, number=await numbers.get(key))
 
 

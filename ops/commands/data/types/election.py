@@ -126,7 +126,7 @@ async def _told(election: Election) -> AsyncGenerator[Row, None]:
 
 
 def _parts(found: Leadership) -> Row:
-    """The leader as a record; all nulls while there is none."""
+    """Returns the leader as a row. All fields are null while there is no leader."""
     if (leader := found.leader) is None:
         return dict.fromkeys(("term", "leader", "session", "candidate"))
     return {"term": found.term, "leader": leader.data, "session": leader.session, "candidate": leader.id}

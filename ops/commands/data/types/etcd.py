@@ -42,7 +42,7 @@ _EVENT: Final = ("kind", "key", "value", "revision")
 
 
 def _text(data: bytes) -> str:
-    """Bytes for people: as text, with escapes for what is none."""
+    """Decodes bytes as UTF-8 for display. Invalid bytes become backslash escapes."""
     return data.decode(errors="backslashreplace")
 
 
@@ -60,7 +60,7 @@ def _lease_id(lease: int) -> str:
 
 
 def _read_lease(text: str) -> int:
-    """The id of a lease that :func:`_lease_id` has written. Raises ValueError."""
+    """Parses a hexadecimal lease id, as :func:`_lease_id` writes it. Raises ValueError."""
     lease = 0 if _LEASE.fullmatch(text) is None else int(text, 16)
     if not lease or not INT_MIN <= lease <= INT_MAX:
         raise ValueError(f"{text!r} is no id of a lease: expected up to 16 hexadecimal digits")
@@ -94,7 +94,7 @@ async def put(
     lease
         Remove the entry when this lease ends; see `grant`.
     if_revision
-        Only if the last change of the entry has this revision; 0: if there is none.
+        Only if the last change of the entry has this revision. 0 means that the key must not exist.
     """
     if if_revision is not None:
         return met({"key": key}, await entries.replace(key, value, revision=if_revision, lease=lease or 0))
@@ -143,7 +143,7 @@ async def size(
 async def remove(entries: Etcd, key: str, /, *, prefix: Flag = False) -> Answer:
     """Remove a key, and print how many were removed.
 
-    Exit code 3: there is none.
+    Exit code 3: no key matched.
 
     Parameters
     ----------
@@ -175,7 +175,7 @@ async def watch(
     Parameters
     ----------
     key
-        Only changes of this key; without it, of all.
+        Only changes of this key. Default: all keys.
     prefix
         Watch all keys that begin with the key.
     revision
@@ -206,7 +206,7 @@ def _line(row: Row) -> str:
 async def grant(entries: Etcd, ttl: Positive, /, *, lease: Lease | None = None) -> Answer:
     """Create a lease, and print its id, in hexadecimal as etcdctl does.
 
-    Entries that are put with it are removed when it ends.
+    Entries that are put with this lease are removed when it ends.
 
     Parameters
     ----------
@@ -259,6 +259,7 @@ declare_compact(commands)
 
 @commands.query
 async def history(entries: Etcd) -> Answer:
-    """Print the oldest revision that can be read (0: any), and the latest."""
+    """Print the oldest and the latest revision that can be read. An oldest revision of 0 means that all can
+    be read."""
     found = await entries.history()
     return Answer({"oldest": found.oldest, "latest": found.latest}, parts=True)

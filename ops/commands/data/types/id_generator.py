@@ -29,7 +29,7 @@ async def take(ids: IdGenerator, count: Positive = 1, /) -> Rows:
     Parameters
     ----------
     count
-        How many.
+        Number of ids to take.
     """
     return Rows(("id",), [{"id": one} for one in await ids.take(count)])
 

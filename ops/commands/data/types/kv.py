@@ -129,7 +129,7 @@ async def remove(
 ) -> Answer:
     """Remove a key.
 
-    Exit code 3: the key does not exist. 4: it has another revision.
+    Exit code 3: the key does not exist. 4: its revision differs from --if-revision.
     """
     removed = await entries.remove(key, revision=if_revision)
     there = not removed and if_revision is not None and await entries.contains(key)
@@ -145,9 +145,9 @@ async def remove_range(
     end: KeyArgument | None = None,
     prefix: KeyArgument | None = None,
 ) -> Answer:
-    """Remove all entries of a range, or those with a prefix, at once.
+    """Atomically remove all entries in a range or with a prefix.
 
-    Exit code 3: there are none.
+    Exit code 3: no entry matched.
     """
     check_removal(start, end, prefix)
     removed = await entries.remove_range(start, end, prefix=_prefix(prefix))
@@ -248,7 +248,7 @@ def _step(step: str) -> AnyStep:
 async def grant(entries: Kv, ttl: Seconds, /) -> Answer:
     """Create a lease, and print its number.
 
-    Entries that are put with it are removed when it ends.
+    Entries that are put with this lease are removed when it ends.
 
     Parameters
     ----------

@@ -35,7 +35,7 @@ async def count_down(latch: Latch, number: Positive = 1, /) -> Answer:
     Parameters
     ----------
     number
-        By how much.
+        The amount to subtract.
     """
     return answer_with(name=latch.name, count=await latch.count_down(number))
 
@@ -52,7 +52,7 @@ async def wait(latch: Latch) -> Answer:
 
 @commands.change
 async def configure(latch: Latch, /, *, count: Positive) -> Answer:
-    """Change the initial count. Programs that name an earlier value keep working.
+    """Change the initial count. Programs that still open the latch with an earlier count keep working.
 
     Parameters
     ----------

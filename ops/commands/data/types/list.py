@@ -55,7 +55,7 @@ async def append(elements: List, value: ValueArgument, /, *more: ValueArgument) 
 
 @commands.create
 async def insert(elements: List, index: Whole, value: ValueArgument, /) -> Answer:
-    """Insert an element at an index; those after it move up.
+    """Insert an element at an index. The indexes of later elements grow by one.
 
     Parameters
     ----------
@@ -96,7 +96,7 @@ async def set_(elements: List, index: Whole, value: ValueArgument, /) -> Answer:
 async def remove(elements: List, value: ValueArgument, /) -> Answer:
     """Remove the first element that equals VALUE.
 
-    Exit code 3: there is none.
+    Exit code 3: no element equals VALUE.
 
     Parameters
     ----------
@@ -110,7 +110,7 @@ async def remove(elements: List, value: ValueArgument, /) -> Answer:
 async def pop(elements: List, index: Whole = -1, /) -> Answer:
     """Remove the last element, or the one at an index, and print it.
 
-    Exit code 3: there is none.
+    Exit code 3: there is no such element.
     """
     return answer_with(name=elements.name, value=await elements.pop(index))
 
@@ -119,7 +119,7 @@ async def pop(elements: List, index: Whole = -1, /) -> Answer:
 async def index(elements: List, value: ValueArgument, /) -> Answer | None:
     """Print the index of the first element that equals VALUE.
 
-    Exit code 3: there is none.
+    Exit code 3: no element equals VALUE.
 
     Parameters
     ----------

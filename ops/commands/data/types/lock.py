@@ -38,9 +38,9 @@ should [check the fencing token](docs/use/locks.md#fencing).
 | `quorate` gets KILL | COMMAND is stopped, then the lock is released |
 | COMMAND leaves processes behind | they are stopped, then the lock is released |
 
-To stop a process, `quorate` sends TERM, and KILL after `--grace`. It leaves daemons alone, which have their
-own process session. If it cannot signal COMMAND, as in `lock run x -- sudo job`, it reports that and keeps
-the lock until COMMAND exits.
+To stop a process, `quorate` sends TERM, and KILL after `--grace`. It does not stop daemons, which run in
+their own process session. If it cannot signal COMMAND, as in `lock run x -- sudo job`, it reports that and
+keeps the lock until COMMAND exits.
 
 With `--also`, the locks are acquired in the order of their names, so two commands cannot deadlock.
 `QUORATE_NAME` then has all names, and `QUORATE_FENCING_TOKENS` their tokens, both in the order given and
@@ -151,7 +151,8 @@ def run(
 async def show(lock: Lock) -> Answer | None:
     """Print the session that holds a lock, and its fencing token.
 
-    `quorate primitive holders NAME` names the client and those that wait. Exit code 3: the lock is free.
+    `quorate primitive holders NAME` names the holder's client and the waiting clients. Exit code 3: the lock
+    is free.
     """
     holder = await lock.holder()
     if holder is None:

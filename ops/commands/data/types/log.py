@@ -103,12 +103,12 @@ async def trim(log: Log, before: Revision, /) -> Answer:
 
 @commands.query
 async def consumers(log: Log) -> Rows:
-    """List the consumers with the index of the entry that each wants next."""
+    """List the consumers, each with the index of the next entry that it will read."""
     return Rows(("consumer", "next"), ({"consumer": name, "next": at} async for name, at in log.consumers()))
 
 
 _SAVE_S: Final = 1.0
-"""How long the command waits at its end until the position is saved."""
+"""On exit, ``consume`` waits at most this long for the consumer's position to be saved."""
 
 
 @commands.follow
@@ -123,7 +123,7 @@ async def consume(
     Parameters
     ----------
     consumer
-        A name for the reader; a new one begins with the first entry.
+        A name for the reader; a new consumer begins with the first entry.
     count
         Stop after this many entries.
     """
@@ -158,7 +158,7 @@ def _line(row: Row) -> str:
 
 @commands.change
 async def save(log: Log, consumer: str, next: Whole, /, *, back: Flag = False) -> Answer:
-    """Set the index of the entry that a consumer wants next.
+    """Set the index of the next entry that a consumer will read.
 
     Parameters
     ----------
@@ -175,7 +175,7 @@ async def save(log: Log, consumer: str, next: Whole, /, *, back: Flag = False) -
 async def forget(log: Log, consumer: str, /) -> Answer | None:
     """Remove a consumer.
 
-    Exit code 3: there is none of this name.
+    Exit code 3: there is no consumer with this name.
     """
     if not await log.forget(consumer):
         return None

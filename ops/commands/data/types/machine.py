@@ -1,4 +1,4 @@
-"""``quorate machine``: state machines of users' own classes.
+"""``quorate machine``: user-defined state machines.
 
 These commands call [your own state machines](docs/use/state-machines.md). Each argument of a method is a
 [value](docs/reference/cli.md#values).
@@ -38,7 +38,7 @@ CallId = Annotated[Whole, Parameter(metavar="ID")]
 
 @commands.create
 async def call(machine: Machine, command: str, /, *arguments: MethodArgument) -> Answer:
-    """Run one of its commands, and print the result.
+    """Run a command of a state machine, and print the result.
 
     Parameters
     ----------
@@ -52,7 +52,7 @@ async def call(machine: Machine, command: str, /, *arguments: MethodArgument) ->
 
 @commands.query
 async def ask(machine: Machine, query: str, /, *arguments: MethodArgument) -> Answer | None:
-    """Print the result of one of its queries.
+    """Run a query of a state machine, and print the result.
 
     Exit code 3: the machine does not exist.
 
@@ -108,7 +108,8 @@ async def upgrade(
             except QuorateError as error:
                 if not all or isinstance(error, UpgradeNeeded):
                     raise
-                if not isinstance(error, ConfigMismatch):  # That one has another class.
+                # ConfigMismatch means another class, so skip it silently.
+                if not isinstance(error, ConfigMismatch):
                     notice(f"{shown_name(one)}: {one_line(error)}")
                     code = FAILED
     if not rows and code == DONE:
@@ -130,7 +131,7 @@ def _time(unix_ms: int) -> str:
 
 @commands.query
 async def failed(machine: Machine, /) -> Rows | None:
-    """List its failed timers and hooks, the oldest first.
+    """List a state machine's failed timers and hooks, the oldest first.
 
     The nodes' logs have the errors. Exit code 3: the machine does not exist.
     """
@@ -144,7 +145,7 @@ async def failed(machine: Machine, /) -> Rows | None:
 async def retry(machine: Machine, /, *ids: CallId, all: Flag = False) -> Answer | None:
     """Run failed timers or hooks again, and print how many succeeded.
 
-    They run with the machine's present version, so upgrade it first. A call that fails again is kept, its
+    They run with the machine's current version, so upgrade it first. A call that fails again is kept, its
     error is printed, and the exit code is 1. Exit code 3: there is no such machine or call.
 
     Parameters
@@ -193,7 +194,8 @@ async def _handle_failed(
                 notice(f"there is no failed call {id}")
                 code = code or NOT_FOUND
         except QuorateError as error:
-            if type(error) not in (QuorateError, CommandRefused):  # Others do not come from the method.
+            # Only these two types come from the retried method.
+            if type(error) not in (QuorateError, CommandRefused):
                 raise
             notice(f"call {id} is kept: {one_line(error)}")
             code = FAILED

@@ -41,8 +41,8 @@ exit code 2
 
 ## map get
 
-In JSON, an entry has `key`, `value`, `revision`, `created` and `expires`. `expires` is a time of the group's
-log in milliseconds, or null.
+In JSON, an entry has `key`, `value`, `revision`, `created` and `expires`. `expires` is a time in milliseconds
+on the clock of the group's log, or null.
 
 ## map ttl
 
@@ -243,7 +243,7 @@ async def increment(
 async def add_once(
     entries: Map, key: KeyArgument, member: str, /, *, ttl: Seconds | None = None, keep_lifetime: Flag = False
 ) -> Answer:
-    """Count a member in the integer of a key, unless it was counted before, and print the count.
+    """Add 1 to a key's integer, unless MEMBER was already counted, and print the count.
 
     Parameters
     ----------

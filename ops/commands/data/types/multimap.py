@@ -38,7 +38,7 @@ app: Final = commands.app
 
 @commands.create
 async def put(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
-    """Add values to a key, and print how many are new to it."""
+    """Add values to a key, and print how many of them the key did not have yet."""
     return answer_with(key=key, added=await of.put_many([(key, one) for one in (value, *more)]))
 
 
@@ -70,7 +70,7 @@ async def replace(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more
 async def remove(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> Answer:
     """Remove a value from a key.
 
-    Exit code 3: the key does not have it.
+    Exit code 3: the key does not have that value.
 
     Parameters
     ----------
@@ -84,7 +84,7 @@ async def remove(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> Ans
 async def remove_all(of: Multimap, key: KeyArgument, /) -> Answer:
     """Remove all values of a key, and print how many it had.
 
-    Exit code 3: it had none.
+    Exit code 3: the key had no values.
     """
     count = await of.remove_all(key)
     return Answer({"key": key, "removed": count}, str(count), DONE if count else NOT_FOUND)

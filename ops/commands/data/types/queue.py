@@ -1,4 +1,4 @@
-"""``quorate queue``: elements in order, each for one consumer.
+"""``quorate queue``: ordered elements, each of which is delivered to one consumer.
 
 A queue is first in, first out. `poll` and `take` remove an element at once, so it is lost if its consumer
 then fails. Use a [work queue](#work-queue) if that matters.
@@ -82,12 +82,12 @@ async def take(queue: Queue) -> Answer | None:
 
 @commands.change
 async def configure(queue: Queue, /, *, capacity: Whole) -> Answer:
-    """Change the capacity. Programs that name an earlier value keep working.
+    """Change the capacity. Programs that still open the queue with an earlier capacity keep working.
 
     Parameters
     ----------
     capacity
-        Maximum number of elements; 0: no limit.
+        Maximum number of elements. 0 means no limit.
     """
     await queue.configure(capacity=capacity)
     return Answer({"name": queue.name, "capacity": capacity or None})

@@ -69,7 +69,7 @@ def write(
     grace: Seconds = GRACE_S,
     common: Naming = NAMING,
 ) -> int:
-    """Acquire a lock for writing, alone, run COMMAND, and release the lock.
+    """Acquire a lock exclusively for writing, run COMMAND, and release the lock.
 
     Example: quorate read-write-lock write prices -- ./update
 

@@ -54,8 +54,8 @@ def run(
     Parameters
     ----------
     permits
-        Total permits, 1 by default, if this command creates the semaphore; an existing one must have
-        been created with the same.
+        Total permits, 1 by default, if this command creates the semaphore; an existing semaphore must have
+        been created with the same number.
     count
         How many permits to take.
     no_wait
@@ -78,7 +78,8 @@ def run(
 
 @commands.change
 async def configure(semaphore: Semaphore, /, *, permits: Positive) -> Answer:
-    """Change the number of permits. Programs that name an earlier value keep working.
+    """Change the number of permits. Programs that still open the semaphore with an earlier number keep
+    working.
 
     Parameters
     ----------
@@ -91,7 +92,7 @@ async def configure(semaphore: Semaphore, /, *, permits: Positive) -> Answer:
 
 @commands.query
 async def show(semaphore: Semaphore) -> Answer:
-    """Print the number of permits, of free ones, and of waiting calls."""
+    """Print the numbers of total permits, free permits and waiting calls."""
     found = await semaphore.counts()
     record = {"permits": found.limit, "available": found.available, "waiting": found.waiting}
     return Answer({"name": semaphore.name, **record}, parts=True)

@@ -53,9 +53,9 @@ async def add(
 
 @commands.change
 async def remove(elements: Set, element: ElementArgument, /, *more: ElementArgument) -> Answer:
-    """Remove elements, and print how many the set had.
+    """Remove elements, and print how many of them were in the set.
 
-    Exit code 3: it had none of them.
+    Exit code 3: none of them was in the set.
 
     Parameters
     ----------

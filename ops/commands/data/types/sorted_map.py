@@ -73,7 +73,8 @@ async def append(
     prefix
         The beginning of the key. An increasing sequence number is appended.
     """
-    key = await entries.append(prefix, value, ttl=ttl)  # type: ignore[arg-type]  # raises TypeError for ints
+    # append raises TypeError for an int
+    key = await entries.append(prefix, value, ttl=ttl)  # type: ignore[arg-type]
     return answer_with(key=key)
 
 

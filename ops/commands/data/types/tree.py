@@ -1,4 +1,4 @@
-"""``quorate tree``: nodes by path.
+"""``quorate tree``: a hierarchy of nodes that are addressed by path.
 
 ```console
 $ quorate tree create site /db/port 5432 --recursive
@@ -47,7 +47,7 @@ async def create(
 ) -> Answer:
     """Create a node, and print its path.
 
-    Exit code 4: it exists.
+    Exit code 4: the node already exists.
 
     Parameters
     ----------
@@ -129,7 +129,7 @@ async def remove(tree: Tree, path: str, /, *, recursive: Flag = False) -> Answer
 
 @commands.query
 async def children(tree: Tree, path: str = "/", /, *, limit: Positive | None = None) -> Rows:
-    """List the names right below a node."""
+    """List the names of a node's direct children."""
     return Rows(("name",), ({"name": name} async for name in first(tree.children(path), limit)))
 
 

@@ -82,7 +82,7 @@ async def set_(
     if_revision
         Only if the value has this revision; 0 means unset.
     if_value
-        Only if it is this value; null also means unset.
+        Only if the current value equals this; null also means unset.
     """
     if if_revision is not None:
         return met({"name": cell.name}, await cell.replace(value, revision=if_revision, ttl=ttl))
@@ -97,7 +97,7 @@ async def cas(
 ) -> Answer:
     """Compare and set: set the value to NEW if it equals OLD.
 
-    Exit code 4: it does not.
+    Exit code 4: the value does not equal OLD.
 
     Parameters
     ----------
@@ -113,7 +113,7 @@ async def cas(
 async def unset(value: Value, /, *, if_revision: Revision | None = None) -> Answer:
     """Unset the value.
 
-    Exit code 3: it was unset. 4: it has another revision.
+    Exit code 3: the value was already unset. 4: its revision differs from --if-revision.
 
     Parameters
     ----------

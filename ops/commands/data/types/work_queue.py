@@ -122,7 +122,7 @@ async def submit(
 
 
 _VARIABLE_BYTES_MAX: Final = 100_000
-"""Linux gives a program no variable of more than 128 KiB."""
+"""The largest task that is passed in an environment variable. Linux limits a variable to 128 KiB."""
 
 
 @commands.job
@@ -141,7 +141,7 @@ def run(
     Example: quorate work-queue run thumbnails -- sh -c 'convert "$QUORATE_TASK" -resize 200 small.png'
 
     If COMMAND exits with code 0, the task is completed, else it is tried again later. If this host fails,
-    or a signal such as TERM ends COMMAND, another worker gets the task. A worker that never ends calls this
+    or a signal such as TERM ends COMMAND, another worker gets the task. For a long-running worker, call this
     command in a loop.
 
     COMMAND has the task in QUORATE_TASK, as text or JSON, and QUORATE_TASK_ID, QUORATE_ATTEMPT,
@@ -157,7 +157,7 @@ def run(
         Time until the task is tried again if COMMAND fails. Without this option, it doubles after the tenth
         attempt, up to a minute.
     retry_max
-        Double that time with each attempt, up to this one.
+        Double the --retry-in time with each attempt, up to this limit.
     session_timeout
         If this host fails, another worker gets the task after this long.
     grace
@@ -174,7 +174,7 @@ def run(
             yield task.token
             if job.code and job.is_stopped:
                 await task.release()
-            elif job.is_killed:  # Perhaps for lack of memory, by the task's own fault. So it is counted.
+            elif job.is_killed:  # The task itself may have caused an OOM kill, so the attempt counts.
                 task.abandon()
             elif job.code:
                 await task.fail((task._retry_ms or 0) / 1000, error=f"exit code {job.code}")
@@ -185,7 +185,8 @@ def run(
 
 
 def _environment(task: Task) -> dict[str, str]:
-    """The variables that tell a command its task. Raises Failure if they cannot."""
+    """Returns the environment variables that pass a task to COMMAND. Raises Failure if the task does not fit
+    into a variable."""
     text = show(task.value)
     if "\0" in text or len(text.encode()) > _VARIABLE_BYTES_MAX:
         raise Failure(f"task {task.id} does not fit into a variable: it has more than 100 kB, or a zero byte")
@@ -194,12 +195,13 @@ def _environment(task: Task) -> dict[str, str]:
 
 @commands.change
 async def configure(queue: WorkQueue, /, *, attempts: Whole) -> Answer:
-    """Change how often a task may fail. Programs that name an earlier value keep working.
+    """Change how often a task may fail. Programs that still open the queue with an earlier limit keep
+    working.
 
     Parameters
     ----------
     attempts
-        Maximum attempts per task; 0: no limit.
+        Maximum attempts per task. 0 means no limit.
     """
     await queue.configure(attempts=attempts)
     return Answer({"name": queue.name, "attempts": attempts or None})
@@ -268,7 +270,7 @@ async def _find_workers(queue: WorkQueue) -> dict[int, dict[str, Any]]:
 async def retry(queue: WorkQueue, id: Whole | None = None, /, *, all: Flag = False) -> Answer | None:
     """Retry a dead letter or a delayed task at once.
 
-    Exit code 3: there is no such task, or it is neither.
+    Exit code 3: there is no such task, or it is neither dead nor delayed.
 
     Parameters
     ----------
@@ -281,7 +283,7 @@ async def retry(queue: WorkQueue, id: Whole | None = None, /, *, all: Flag = Fal
         return None
     if id is not None:
         return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
-    # All ids come first, so that a task which dies again is not retried for ever.
+    # List all ids before retrying any, so that a task which dies again is not retried forever.
     ids, retried = [task.id async for task in queue.dead_letters()], 0
     for start in range(0, len(ids), _RETRIED_AT_ONCE):
         retried += sum(
@@ -301,7 +303,8 @@ async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
 
 
 async def _is_there(queue: WorkQueue) -> bool:
-    """A write would create a queue whose name or namespace is mistyped. A transaction's step cannot look."""
+    """Whether the queue exists; prints a notice if not. Callers check first, because a write would create a
+    queue under a mistyped name or namespace. Always True in a transaction's step, which cannot check."""
     if queue._port.gathering.step is not None or await queue.exists():
         return True
     notice(f"there is no work queue {shown_name(queue.name)} in the namespace {queue.namespace!r}")
@@ -338,7 +341,7 @@ async def set_limits(
     Parameters
     ----------
     rate
-        This many tasks start in the time of --per, at even intervals.
+        Start at most this many tasks in each --per period, at even intervals.
     per
         The time to which --rate refers.
     burst
