@@ -1,13 +1,13 @@
-"""The types of primitives, and what they share.
+"""The types of primitives, and the code that they share.
 
 - ``types/NAME/``: one folder for each type. Files named ``machine*.py`` are replicated: they run in every
   replica. Files named ``handle*.py`` run in the client
-- ``replicated/``: what the state machines share
-- ``handles/``: what the handles share; ``runtime/``: what they assume of Python, trio and anyio
+- ``replicated/``: code that the state machines share
+- ``handles/``: code that handles share; ``runtime/``: code that uses internals of Python, trio and anyio
 - ``transactions/``: the client's side of transactions, which uses the handles of several types
 - ``wire/``: the formats and limits that both sides use
 - ``host/``: runs the state machines of a Raft group
-- ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a level
+- ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a feature level
 - ``errors.py``: the errors that users see; ``public.py``: names classes as users import them
 - ``process_local.py``: values that a forked process must not use
 - ``version.py``: Quorate's version, here because this is the lowest package that all programs import

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 
 class Pauses:
-    """Pauses in seconds that double up to a maximum. The caller sleeps, and adds jitter if it needs any."""
+    """Retry delays in seconds that double up to a maximum. The caller sleeps, and adds jitter if it needs
+    any."""
 
     def __init__(self, first_s: float, max_s: float) -> None:
         self._first_s = self._next_s = first_s
@@ -17,5 +18,5 @@ class Pauses:
         return pause_s
 
     def reset(self) -> None:
-        """Counts a success."""
+        """Resets the delay to its initial value, after a success."""
         self._next_s = self._first_s

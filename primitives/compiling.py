@@ -1,4 +1,5 @@
-"""``mypyc_attr`` for the compiler, mypyc. Without the compiler, its package need not be installed."""
+"""Provides mypyc's ``mypyc_attr`` decorator as a no-op at run time, so that ``mypy_extensions`` need not be
+installed."""
 
 from __future__ import annotations
 
@@ -12,5 +13,5 @@ if TYPE_CHECKING:
 else:
 
     def mypyc_attr(**_: bool) -> Callable[[type], type]:
-        """Returns the class unchanged."""
+        """Returns a decorator that leaves the class unchanged."""
         return lambda decorated: decorated

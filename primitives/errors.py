@@ -22,8 +22,9 @@ class InvariantViolation(BaseException):
 
 
 class MachineMissing(InvariantViolation):
-    """The log has calls of a user's machine that this node lacks, or has in an edited form. The node stops,
-    and can continue once it is started with the machine's module. The text says so."""
+    """The log contains calls of a user's state machine that this node lacks, or has in a modified form. The
+    node stops, and can continue once it is restarted with the state machine's module, as the error message
+    explains."""
 
 
 class Retry(StrEnum):
@@ -105,8 +106,8 @@ class BadPosition(QuorateError):
 
 
 class Deleted(QuorateError):
-    """The primitive was deleted during a watch or an iteration. Neither goes on in a later primitive of that
-    name. A new watch waits until it is created again."""
+    """The primitive was deleted during a watch or an iteration. Neither continues in a later primitive of
+    that name. A new watch waits until the primitive is created again."""
 
 
 class WatchOverflow(QuorateError):
@@ -143,7 +144,8 @@ class TooLarge(QuorateError):
 class PermissionDenied(QuorateError):
     """The client has no valid token or certificate, or its user lacks the right to make this call. Correct
     the credentials, or have an administrator grant the right. The call took no effect, unless the error is
-    also an ``OutcomeUnknown`` and its ``retry`` is ``AMBIGUOUS``: the right ended while it was under way."""
+    also an ``OutcomeUnknown`` and its ``retry`` is ``AMBIGUOUS``: the right ended while the call was in
+    progress."""
 
 
 class ProtocolError(QuorateError):
@@ -171,12 +173,12 @@ _HINT: Final = re.compile(r"; try again in (\d{1,6}) ms$")
 
 
 def with_hint(text: str, wait_ms: int) -> str:
-    """The text of an OVERLOADED answer, which says when to try again."""
+    """Returns the message of an OVERLOADED answer, with a hint that says when to retry."""
     return f"{text}; try again in {wait_ms} ms"
 
 
 def hinted_ms(text: str) -> int:
-    """Returns the delay that :func:`with_hint` has added; 0: nothing."""
+    """Returns the delay in ms that :func:`with_hint` added to an error message, or 0 if it has no hint."""
     found = _HINT.search(text)
     return int(found[1]) if found else 0
 
@@ -192,12 +194,12 @@ class Code:
     BATCH: Final = 3
     """The answers of a batch's commands, one after the other; see ``records.CommandBatch``."""
     BATCH_OK: Final = 4
-    """The answers of a batch's commands, each of which is OK and no more; see there."""
+    """The compact answer to a batch whose commands all returned a bare OK; see ``records.CommandBatch``."""
 
     # The group refused the request, when it applied the command or served the query.
     SESSION_LOST: Final = 16
     OUT_OF_ORDER: Final = 17
-    """An earlier command of this session and slot is missing: the client sends again from there."""
+    """An earlier command of this session and slot is missing: the client resends from that command on."""
     FORGOTTEN: Final = 18
     """The client acknowledged this answer, so it is no longer stored. This is a bug in the client."""
     ANSWERS_FULL: Final = 19
@@ -211,7 +213,7 @@ class Code:
     OVERFLOW: Final = 25
     OVERLOADED: Final = 26
     REGISTRATION_OLD: Final = 27
-    """The client registered with a lower count than before."""
+    """The client registered with a lower registration count than in an earlier registration."""
     MACHINE_FAILED: Final = 28
     WITHDRAWN: Final = 29
     DENIED: Final = 30
@@ -219,7 +221,7 @@ class Code:
     SESSION_CLOSING: Final = 32
     """The session is being ended: it cannot acquire anything."""
     REFUSED: Final = 33
-    """A machine of a user refused the command."""
+    """A user's state machine refused the command."""
     UPGRADE_NEEDED: Final = 34
     """Not all nodes know the command yet."""
     DISK_FULL: Final = 35
@@ -263,12 +265,13 @@ ERRORS: Final[dict[int, type[QuorateError]]] = {
 
 
 AWAITS_TOKEN: Final = "; the client keeps rereading its token file"
-"""Part of the text of a denial for a client that the cluster has served, and whose file may still get a
-new token. A subclass would change the error's name for programs."""
+"""Marks the message of a denial that may be temporary: the cluster has served this client before, and its
+token file may still get a new token. The mark is a text because a subclass would change the error name that
+programs see."""
 
 
 def is_of_late_token(error: QuorateError) -> bool:
-    """Whether the error ends once the client's file has a valid token."""
+    """Whether the error will stop occurring once the client's token file has a valid token."""
     return AWAITS_TOKEN in str(error)
 
 

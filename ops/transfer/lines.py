@@ -1,7 +1,7 @@
-"""The fields of an export's lines. An import gives back exactly the exported bytes, even after jq or
-JavaScript has rewritten the lines: see :func:`_survives` and :func:`_keeps_form`.
+"""Encodes and decodes the fields of an export's lines. An import restores exactly the exported bytes, even
+after jq or JavaScript has rewritten the lines: see :func:`_survives` and :func:`_keeps_form`.
 
-That needs no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
+This guarantee needs no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
 ``key_integer``, ``exact``, or a text in place of an integer.
 """
 
@@ -34,7 +34,7 @@ def _survives(value: Any) -> bool:
     """Whether a value is JSON that stays equal in a tool that reads all numbers as doubles."""
     if isinstance(value, int):
         return abs(value) <= _SAFE_INTEGER_MAX
-    if isinstance(value, float):  # Such a tool writes these floats as integers with other digits.
+    if isinstance(value, float):  # The tool writes floats in this range as integers with different digits.
         return math.isfinite(value) and not _SAFE_INTEGER_MAX < abs(value) < 1e21
     if isinstance(value, list):
         return all(map(_survives, value))
@@ -44,9 +44,9 @@ def _survives(value: Any) -> bool:
 
 
 def _keeps_form(value: Any) -> bool:
-    """Whether such a tool also keeps the form of a value that survives it. It writes ``1.0`` as ``1``, and
-    JavaScript moves keys of digits to the front. Scripts read such ordinary values, so they stay in
-    ``value``, and ``exact`` repeats them."""
+    """Whether a tool such as jq also keeps the exact form of a value that passes ``_survives``. Such tools
+    write ``1.0`` as ``1``, and JavaScript moves all-digit keys to the front. Scripts need to read these
+    ordinary values, so they stay in the field ``value``, and the field ``exact`` repeats their encoding."""
     if isinstance(value, dict):
         has_index = len(value) > 1 and any(key.isdigit() for key in value)
         return not has_index and all(map(_keeps_form, value.values()))
@@ -56,8 +56,8 @@ def _keeps_form(value: Any) -> bool:
 
 
 def encode_line(line: Line) -> str:
-    """Writes only ASCII, which survives any shell's redirection. Large integers become texts, so keys and
-    values of any type must come from :func:`key_field` and :func:`value_field`."""
+    """Encodes a line as JSON in pure ASCII, which survives any shell's redirection. Large integers become
+    strings, so keys and values of arbitrary type must come from :func:`key_field` and :func:`value_field`."""
     return _encode({name: _quoted(field) for name, field in line.items()})
 
 
@@ -68,12 +68,12 @@ def _quoted(field: Any) -> Any:
 
 
 def unquoted(field: Any) -> Any:
-    """The integer that a text of digits stands for. Other fields stay as they are."""
+    """Converts a string of digits to an integer. Returns any other field unchanged."""
     return int(field) if isinstance(field, str) and _DIGITS.fullmatch(field) else field
 
 
 def key_field(encoded: bytes) -> Line:
-    """The field for an encoded key."""
+    """Returns the line's field for an encoded key."""
     key = decode_key(encoded)
     if isinstance(key, bytes):
         return {"key_base64": b64encode(key).decode()}
@@ -81,7 +81,7 @@ def key_field(encoded: bytes) -> Line:
 
 
 def value_field(encoded: bytes) -> Line:
-    """The field for an encoded value, even a malformed one."""
+    """Returns the line's fields for an encoded value, even a malformed one."""
     try:
         value = decode_value(encoded)
         is_exact = encode_value(value) == encoded
@@ -95,7 +95,7 @@ def value_field(encoded: bytes) -> Line:
 
 
 def count_field(encoded: bytes) -> Line:
-    """The field for an encoded value that must be an integer. It is empty for any other value."""
+    """Returns the line's field for an encoded integer, or an empty dict if the value is not an integer."""
     with suppress(ValueError):
         if type(count := decode_value(encoded)) is int and encode_value(count) == encoded:
             return {"value": count}
@@ -109,7 +109,7 @@ def _is_json(value: Any) -> bool:
 
 
 def bytes_field(name: str, data: bytes) -> Line:
-    """The field for bytes that are usually text."""
+    """Returns the line's field for bytes: text if they are valid UTF-8, otherwise base64."""
     try:
         return {name: data.decode()}
     except UnicodeDecodeError:
@@ -117,7 +117,7 @@ def bytes_field(name: str, data: bytes) -> Line:
 
 
 class Fields:
-    """Takes the fields of a parsed line, one by one. Methods raise ValueError, TypeError or TooLarge."""
+    """Consumes the fields of a parsed line, one by one. Methods raise ValueError, TypeError or TooLarge."""
 
     def __init__(self, line: Any) -> None:
         if not isinstance(line, dict):
@@ -142,20 +142,20 @@ class Fields:
         return value
 
     def ttl_ms(self) -> int:
-        """Takes the time to live; 0 if there is none."""
+        """Takes the time to live, in ms. Returns 0 if the line has none."""
         ttl_ms: int | None = self.take("ttl_ms", int, None)
         if ttl_ms is not None and not 0 < ttl_ms <= TTL_MS_MAX:
             raise ValueError(f'"ttl_ms" is {ttl_ms}; expected 1 to {TTL_MS_MAX}')
         return ttl_ms or 0
 
     def key(self) -> bytes:
-        """The inverse of :func:`key_field`."""
+        """Takes the key and returns it encoded: the inverse of :func:`key_field`."""
         if "key_integer" in self._left:
             return encode_key(self.take("key_integer", int))
         return encode_key(self._base64("key_base64") if "key_base64" in self._left else self.take("key"))
 
     def value(self) -> bytes:
-        """The inverse of :func:`value_field`."""
+        """Takes the value and returns it encoded: the inverse of :func:`value_field`."""
         if "value_cbor" in self._left:
             return self._base64("value_cbor")
         if "value_base64" in self._left:
@@ -164,17 +164,18 @@ class Fields:
         if not _is_json(value):
             raise ValueError('"value" has a number that is not finite; use "value_cbor" for it')
         if "exact" in self._left and decode_value(exact := self._base64("exact")) == value:
-            return exact  # Otherwise a user has edited the value.
+            # If ``exact`` does not match ``value``, a user has edited the value, and the edit wins.
+            return exact
         return encode_value(value)
 
     def data(self, name: str) -> bytes:
-        """The inverse of :func:`bytes_field`."""
+        """Takes a field of bytes: the inverse of :func:`bytes_field`."""
         if f"{name}_base64" in self._left:
             return self._base64(f"{name}_base64")
         return str(self.take(name, str)).encode()
 
     def finish(self) -> None:
-        """Refuses fields that were not taken: a misspelt one would lose data."""
+        """Raises ValueError if a field was not taken: ignoring a misspelt field would lose data."""
         if self._left:
             raise ValueError(f"the field {json.dumps(next(iter(self._left))):.60} does not belong here")
 

@@ -1,4 +1,4 @@
-"""Turns the lines of each type into the commands that restore them, without any input or output.
+"""Converts the exported lines of each primitive type into the commands that restore them. Does no I/O.
 
 Every command may be repeated, except those that append to a queue, a list or a log.
 """
@@ -42,7 +42,7 @@ _KV_PUT: Final = 32
 
 
 class Write(NamedTuple):
-    """A command."""
+    """A command that the import sends to a primitive."""
 
     op: int
     args: list[Any]
@@ -54,14 +54,14 @@ class Entry(NamedTuple):
 
     writes: list[Write]
     key: bytes = b""
-    """Chooses the partition."""
+    """The key that selects the partition."""
     lease: tuple[int, int] | None = None
-    """In a key space: the exported lease, and its time to live in ms."""
+    """Only for a key space (kv or etcd): the id of the exported lease, and its time to live in ms."""
 
 
 @dataclass
 class Plan:
-    """How to create a primitive."""
+    """The settings and commands with which an import creates a primitive."""
 
     name: str
     type_name: str
@@ -69,7 +69,7 @@ class Plan:
     partitions: int
     config: bytes = b""
     version: int = 0
-    """The version of a user's class."""
+    """The version of the user's state machine class."""
     entries: int = 0
     before: list[Write] = field(default_factory=list)
     after: list[Write] = field(default_factory=list)
@@ -77,7 +77,7 @@ class Plan:
 
 
 def plan_of(fields: Fields) -> Plan:
-    """Reads a primitive's line."""
+    """Builds the plan from the line that describes a primitive."""
     together, type_name = fields.take("together", str, None), fields.take("type", str)
     if type_name not in LOADERS:
         raise ValueError(f"unknown type {type_name!r:.60}; expected one of {', '.join(sorted(LOADERS))}")
@@ -174,7 +174,7 @@ def _appended(op: int, plan: Plan, fields: Fields) -> Entry:
 
 
 def _queue(plan: Plan, fields: Fields) -> Entry:
-    if plan.config == U64.pack(plan.entries):  # It has more elements than its first capacity.
+    if plan.config == U64.pack(plan.entries):  # The queue holds more elements than its initial capacity.
         plan.before.append(Write(queue.Op.CONFIGURE, [0]))
         plan.after = plan.after or [Write(queue.Op.CONFIGURE, [plan.entries])]
     return _appended(queue.Op.OFFER_MANY, plan, fields)
@@ -219,14 +219,15 @@ def _etcd(plan: Plan, fields: Fields) -> Entry:
 
 
 def grant(plan: Plan, ttl_ms: int) -> Write:
-    """The command that creates a lease in a key space. Its result ends with the lease's id."""
+    """Returns the command that creates a lease in a key space. The command's result ends with the lease's
+    id."""
     if plan.type_name == "kv":
         return Write(kv.Op.GRANT, [ttl_ms])
     return Write(etcd.Op.GRANT, [0, (ttl_ms + 999) // 1000])
 
 
 def with_lease(plan: Plan, put: Write, lease: int) -> Write:
-    """Attaches the put of a key space to a lease."""
+    """Returns a copy of a key space's put command that attaches the key to ``lease``."""
     if plan.type_name == "kv":
         return put._replace(args=[*put.args[:-2], lease, len(put.body)])
     [step] = wire.decode_transaction(put.body).then
@@ -265,4 +266,4 @@ LOADERS: Final[dict[str, Callable[[Plan, Fields], Entry]]] = {
         ("counter", "id_generator", "latch", "semaphore", "barrier", *SESSION_TYPES), _no_entries
     ),
 }
-"""By type, the function that reads an entry's line."""
+"""Maps a type's name to the function that converts an entry's line into commands."""

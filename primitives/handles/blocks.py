@@ -1,8 +1,9 @@
-"""Parts for ``async with`` blocks that any task may leave.
+"""Building blocks for ``async with`` blocks that may be exited by a different task than entered them.
 
 Cancel scopes and task groups belong to the task that entered them, and must end in order. That holds for a
-statement in a coroutine. It does not hold for a block in an async generator or on an exit stack. Only a
-refinement from ``primitives/runtime/`` can cancel such a block, so it is refused if that fails its check.
+statement in a coroutine. It does not hold for a block in an async generator or on an exit stack. Cancelling
+such a block needs the interpreter internals in ``primitives/runtime/``, so the block is refused if their
+self-check fails.
 """
 
 from __future__ import annotations
@@ -36,10 +37,11 @@ T = TypeVar("T")
 
 _PAUSE_FIRST_S: Final = 0.001
 _PAUSE_MAX_S: Final = 0.05
-"""A block that is cancelled and still open is checked again after pauses that double up to this."""
+"""A block that is still open after its cancellation is checked again, after pauses that double up to this
+maximum."""
 
 _tasks: Final[set[object]] = set()
-"""The background tasks on asyncio, which keeps only weak references."""
+"""Strong references to the background tasks on asyncio, which itself keeps only weak ones."""
 
 
 class Background(Taking):
@@ -49,7 +51,7 @@ class Background(Taking):
 
     def __init__(self, function: Callable[[], Awaitable[None]]) -> None:
         self._function: Callable[[], Awaitable[None]] | None = function
-        """None once it runs, so that a finished task keeps nothing alive."""
+        """Set to None once the task runs, so that a finished task keeps nothing alive."""
         self._scope: anyio.CancelScope | None = None
         self._ended: anyio.Event | None = None
         self._is_cancelled = False
@@ -64,11 +66,11 @@ class Background(Taking):
         task = sys.modules["asyncio"].create_task(self._run(ended))
         _tasks.add(task)
         task.add_done_callback(_tasks.discard)
-        task.add_done_callback(lambda _: ended.set())  # It may be cancelled before its first step.
+        task.add_done_callback(lambda _: ended.set())  # The task may be cancelled before its first step.
 
     async def _run(self, ended: anyio.Event) -> None:
         function, self._function = self._function, None
-        GIVE_UP.set(None)  # Its waits are not those of the call that started it.
+        GIVE_UP.set(None)  # This task's waits must not abort the call that started it.
         PATIENCE.set(True)
         try:
             with anyio.CancelScope() as self._scope:
@@ -96,8 +98,8 @@ class Background(Taking):
 
 
 class KeptTask:
-    """Keeps the running task of asyncio from the garbage collector, until it ends or leaves its block. The
-    collector would leave the block in whatever task runs then, and could not wait for the release."""
+    """Holds a reference to the current asyncio task until it ends or leaves its block. Otherwise the garbage
+    collector could exit the block inside an arbitrary task, where it could not wait for the release."""
 
     __slots__ = ("_task",)
 
@@ -107,7 +109,7 @@ class KeptTask:
             self._task.add_done_callback(self.drop)
 
     def drop(self, *_: object) -> None:
-        """The task has left the block."""
+        """Drops the reference, because the task has ended or left the block."""
         task, self._task = self._task, None
         if task is not None:
             task.remove_done_callback(self.drop)
@@ -120,19 +122,20 @@ class BlockScope(Protocol):
         """Cancels the block. May be repeated."""
 
     def __enter__(self) -> object:
-        """The block begins."""
+        """Called when the block begins."""
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
     ) -> bool | None:
-        """The block ends. Returns True if ``error`` is only the cancellation by this scope."""
+        """Called when the block ends. Returns True if ``error`` is only this scope's own cancellation."""
 
 
 def block_scope(port: ClientPort | None = None, held: object = None) -> BlockScope:
-    """Returns a scope for the block whose ``__aenter__`` is running, and that holds ``held`` of a client.
+    """Returns a cancel scope for the block whose ``__aenter__`` is running. ``held`` is the grant that the
+    block holds through the client ``port``; both are used for warnings.
 
-    Under asyncio it is never a scope of anyio, which would also cancel each wait of the block's cleanup.
-    Raises UnsupportedRuntime if nothing could cancel the block."""
+    Under asyncio the result is never an anyio scope, which would also cancel each wait of the block's
+    cleanup. Raises UnsupportedRuntime if nothing could cancel the block."""
     origin = origin_of_block(reads_bytecode=works(check_frames))
     if origin.stays_in_task:
         return statement_scope(port, held)
@@ -146,7 +149,8 @@ def block_scope(port: ClientPort | None = None, held: object = None) -> BlockSco
 
 
 def statement_scope(port: ClientPort | None, held: object) -> BlockScope:
-    """Like :func:`block_scope`, for an ``async with`` statement in a coroutine. It needs no refinement."""
+    """Returns a cancel scope for a plain ``async with`` statement in a coroutine. Unlike :func:`block_scope`,
+    it works without interpreter internals."""
     trio = running_trio()
     scope: BlockScope = _AsyncioScope(port, held) if trio is None else trio.CancelScope()
     return scope
@@ -157,8 +161,8 @@ def _asyncio_canceller(task: object) -> Canceller:
 
 
 class _AsyncioScope:
-    """The scope of a statement under asyncio. Few blocks are ever cancelled, so only :meth:`cancel` builds
-    the :class:`_LooseScope` that does it."""
+    """The cancel scope of an ``async with`` statement under asyncio. Few blocks are ever cancelled, so the
+    :class:`_LooseScope` that delivers the cancellation is built lazily, in :meth:`cancel`."""
 
     __slots__ = ("_canceller", "_held", "_loose", "_port", "_task")
 
@@ -166,7 +170,8 @@ class _AsyncioScope:
         self._port: Final = port
         self._held = held
         self._task: object = None
-        """While the block is open. The reference does the job of :class:`KeptTask`."""
+        """The task inside the block, or None while the block is not open. Like :class:`KeptTask`, this
+        reference protects the task from the garbage collector."""
         self._loose: _LooseScope | None = None
 
     def __enter__(self) -> None:
@@ -189,8 +194,8 @@ class _AsyncioScope:
 class _LooseScope:
     """A scope that any task may leave, in any order. It touches no task until it is cancelled.
 
-    Then it cancels the task that entered it. For a block in a generator, it cancels the task that waits
-    inside the generator, and never a reader that does something else."""
+    On cancellation, it cancels the task that entered it. For a block in a generator, it cancels the task that
+    waits inside the generator, and never a consumer of the generator that is busy elsewhere."""
 
     __slots__ = (
         "_canceller",
@@ -219,11 +224,12 @@ class _LooseScope:
         """Weak, because the error of a task that has ended may keep the generator from being closed."""
         self._canceller: Canceller = cancellers[0][1]
         self._outer: Final = [(ref(task), canceller) for task, canceller in cancellers[1:]]
-        """The tasks that wait for it in ``asyncio.wait_for``. If it ends first, the block is theirs."""
+        """The tasks that wait for the entering task in ``asyncio.wait_for``. If that task ends first, the
+        next of them takes over the block."""
         self._delivering: Background | None = None
         self._is_open = False
         self._is_following = False
-        """Whether it tries again after the task's next step."""
+        """Whether another cancellation attempt is scheduled for after the task's next step."""
 
     def __enter__(self) -> None:
         self._is_open = True
@@ -239,7 +245,8 @@ class _LooseScope:
     async def _deliver(self) -> None:
         pauses, port = Pauses(_PAUSE_FIRST_S, _PAUSE_MAX_S), self._port
         due = anyio.current_time()
-        while self._is_open and self._cancel_once():  # A sleep that is over cannot be cancelled any more.
+        # Retry, because cancelling has no effect on a sleep that has already finished.
+        while self._is_open and self._cancel_once():
             if not self._canceller.is_spent:
                 due = anyio.current_time()
             elif port is not None and anyio.current_time() >= due + port._session_seconds():
@@ -254,7 +261,8 @@ class _LooseScope:
             )
 
     def _cancel_once(self) -> bool:
-        """Cancels the task that is inside the block. Returns False if none will ever be."""
+        """Cancels the task that is inside the block. Returns False if no task will ever be inside it
+        again."""
         task = self._task()
         if self._generator is None:
             while task is None or not self._cancel_task(task):
@@ -303,14 +311,15 @@ class _LooseScope:
 
 
 def shelter(seconds: float) -> anyio.CancelScope:
-    """Returns a shielded cancel scope with a timeout. trio's own costs less than anyio's wrapper of it."""
+    """Returns a shielded cancel scope with a timeout. Uses trio's scope directly if it can, because anyio's
+    wrapper is slower."""
     scope: anyio.CancelScope = (running_trio() or anyio).move_on_after(seconds, shield=True)
     return scope
 
 
 def for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContextManager[T]:
-    """Lets any task leave ``manager``, which has a nursery under trio and suppresses no error. For the block
-    whose ``__aenter__`` is running."""
+    """Wraps ``manager`` so that any task may exit it. The manager opens a nursery under trio and must
+    suppress no error. Call this from the ``__aenter__`` of the block."""
     if running_trio() is None:
         return manager
     origin = origin_of_block(reads_bytecode=works(check_frames))
@@ -321,20 +330,22 @@ def for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContex
 
 
 class _NoScope:
-    """Cancels nothing. That is safe for the block of a client or node, whose calls raise once it fails."""
+    """A scope that cancels nothing. This is safe for the block of a client or node, because their calls raise
+    errors after a failure."""
 
     def cancel(self) -> None:
-        """The block gets the failure when it ends."""
+        """Does nothing. The failure is raised when the block ends."""
 
     def __enter__(self) -> None:
-        """The block begins."""
+        """Does nothing."""
 
     def __exit__(self, *_: object) -> None:
-        """The block ends."""
+        """Does nothing."""
 
 
 class _Hosted(Taking, Generic[T]):
-    """A block that a background task is in, for as long as the program's block lasts."""
+    """Runs a context manager in a background task, which stays inside it for as long as the program's block
+    lasts."""
 
     def __init__(self, manager: AbstractAsyncContextManager[T], scope: BlockScope) -> None:
         self._manager: Final = manager

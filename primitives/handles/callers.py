@@ -1,9 +1,9 @@
-"""Finds out who calls: which task or thread, and which ``with`` statement.
+"""Identifies the caller: its task or thread, and its ``with`` statement.
 
 Python does not tell ``__exit__`` which ``__enter__`` it belongs to, and the two may run in different tasks or
 threads. But a ``with`` statement makes both calls from one frame, so that frame identifies its block. For
-wrappers and calls by hand, refinements from ``runtime/frames.py`` tell more. Without them, an exit that fits
-several blocks is refused.
+wrappers and explicit calls, the optional stack inspection in ``runtime/frames.py`` gives more detail. Without
+it, an exit that matches several blocks is refused.
 """
 
 from __future__ import annotations
@@ -38,8 +38,9 @@ def _run_of_trio() -> object:
 
 
 class LoopVar(Generic[T]):
-    """A context variable that is None outside the run of trio that has set it. A callback that wakes the
-    program's event loop hands its context to all tasks there, and those call for no blocking client."""
+    """A context variable that reads as None outside the trio run that set it. A callback that wakes the
+    program's own event loop passes its context to all tasks there, and those tasks do not act for a blocking
+    client."""
 
     __slots__ = ("_variable",)
 
@@ -47,7 +48,7 @@ class LoopVar(Generic[T]):
         self._variable: Final[ContextVar[tuple[object, T] | None]] = ContextVar(name, default=None)
 
     def get(self) -> T | None:
-        """Returns the value, if this run has set it."""
+        """Returns the value if the current trio run set it, otherwise None."""
         found = self._variable.get()
         return found[1] if found is not None and found[0] is _run_of_trio() else None
 
@@ -61,22 +62,25 @@ class LoopVar(Generic[T]):
 
 
 CALLER: Final[LoopVar[object]] = LoopVar("quorate caller")
-"""The thread for which a task of a blocking client makes a call. None: the task calls for itself."""
+"""The thread on whose behalf a task of a blocking client makes a call. None if the task acts for itself."""
 GIVE_UP: Final[LoopVar[Callable[[], object]]] = LoopVar("quorate give up")
-"""Ends the present call of a blocking client, if its caller does not want to wait for other clients."""
+"""A callback that aborts the current call of a blocking client. Set if the caller does not want to wait for
+other clients."""
 WAITERS: Final[LoopVar[set[Any]]] = LoopVar("quorate waiters")
-"""The blocking calls that wait for the present task, and that ``call_timeout`` ends if its requests hang."""
+"""The blocking calls that wait for the current task. If the task's requests hang, ``call_timeout`` ends these
+calls."""
 
 
 def would_wait() -> None:
-    """Call this before a wait that only another client can end."""
+    """Aborts the current call if its caller does not want to wait. Call this before a wait that only another
+    client can end."""
     give_up = GIVE_UP.get()
     if give_up is not None:
         give_up()
 
 
 def current_callers() -> list[object]:
-    """Returns the task or thread that calls, followed by the tasks for which it calls.
+    """Returns the calling task or thread, followed by the tasks on whose behalf it calls.
 
     On Python 3.11, ``asyncio.wait_for`` makes a call in a new task. Later versions use the caller's task."""
     caller = CALLER.get()
@@ -101,12 +105,13 @@ def _anchor(frame: FrameType) -> object:
 
 
 class Entry(Generic[T]):
-    """One block of a handle."""
+    """The record of one open ``with`` block of a handle: who entered it, and what it holds."""
 
     __slots__ = ("anchor", "caller", "held", "is_statement", "owner")
 
     def __init__(self, frame: FrameType, caller: object) -> None:
-        """``frame`` calls ``__enter__`` or ``__aenter__``, in the task or thread ``caller``."""
+        """``frame`` is the frame that calls ``__enter__`` or ``__aenter__``, and ``caller`` is its task or
+        thread."""
         self.is_statement: Final = is_entering(frame) if _is_refined() else seems_statement(frame)
         self.anchor: Final = frame if self.is_statement else _anchor(frame)
         self.owner: Final = frame if self.is_statement else owner_of(frame)
@@ -117,18 +122,21 @@ class Entry(Generic[T]):
 class OpenBlocks(Generic[T]):
     """The open blocks of a handle that tasks or threads share, each with what it holds.
 
-    It has no lock, because the garbage collector may leave a block at any moment. Each change is one step."""
+    It has no lock, because the garbage collector may leave a block at any moment. Each change is a single
+    atomic operation."""
 
     __slots__ = ("_anchored", "_is_over", "_open")
 
     def __init__(self, is_over: Callable[[T], bool] | None = None) -> None:
-        """``is_over`` tells whether a grant is lost or released. It is for blocks that are never cancelled,
-        whose other grants can stand in for each other. Without it, an exit that fits several is refused."""
+        """``is_over`` returns whether a grant is lost or released. Pass it only for blocks that are never
+        cancelled, whose remaining grants are interchangeable. Without it, an exit that matches several blocks
+        is refused."""
         self._is_over: Final = is_over
         self._open: Final[dict[Entry[T], bool]] = {}
-        """The oldest is first."""
+        """The open blocks, oldest first, as an ordered set."""
         self._anchored: Final[dict[int, list[Entry[T]]]] = {}
-        """The same, by the id of the anchor if they have one."""
+        """The open blocks that have an anchor (the frame or exit stack that will leave them), by the anchor's
+        id."""
 
     def add(self, entry: Entry[T], held: T) -> None:
         """Records that a block has begun."""
@@ -148,7 +156,8 @@ class OpenBlocks(Generic[T]):
         return was_open
 
     def leave_sole(self, frame: FrameType) -> T | None:
-        """Like :meth:`leave`, if only one block is open and ``frame`` has entered it. Otherwise None."""
+        """A fast path of :meth:`leave`: if only one block is open and ``frame`` entered it, forgets that
+        block and returns what it holds. Otherwise returns None."""
         for entry in self._anchored.get(id(frame), ()):
             if len(self._open) == 1 and self.discard(entry):
                 return entry.held
@@ -160,11 +169,12 @@ class OpenBlocks(Generic[T]):
             return held
         while True:
             entry = self._find(frame, caller)
-            if self.discard(entry):  # Otherwise another thread was quicker.
+            if self.discard(entry):  # If not, another thread has removed this entry first.
                 return entry.held
 
     def _find(self, frame: FrameType, caller: object) -> Entry[T]:
-        """Returns the last block of the same anchor, of the same wrapping object, or of the same caller."""
+        """Finds the block that ``frame`` exits: the newest one with the same anchor, the same wrapping
+        object, or the same caller."""
         anchor = _anchor(frame)
         anchored = [entry for entry in self._anchored.get(id(anchor), [])[:] if entry in self._open]
         if anchored and anchor is frame:
@@ -185,10 +195,10 @@ class OpenBlocks(Generic[T]):
         if anchored and all(entry.anchor is not None for entry in owned):
             return anchored[-1]
         if owner is None and (over := self._first_over(owned)) is not None:
-            return over  # The thread of a pool says nothing about whose job this is.
+            return over  # A pool's thread does not show which job is exiting.
         if owned and owner is not None:
             entries = owned
-        # A statement, generator or exit stack that has no part in this call will leave its block itself.
+        # A statement, generator or exit stack that is not on this call's stack will exit its own block later.
         running = {id(None), *map(id, frames_of(frame))}
         near = [entry for entry in entries if id(entry.anchor) in running]
         called = [entry for entry in entries if not entry.is_statement]
@@ -202,14 +212,15 @@ class OpenBlocks(Generic[T]):
         return None if is_over is None else next((entry for entry in entries if is_over(entry.held)), None)
 
     def _any_of(self, entries: list[Entry[T]]) -> Entry[T]:
-        """Returns one of the blocks that an exit fits equally well, if that harms none of the others."""
+        """Picks one of the blocks that match an exit equally well. Raises RuntimeError if the choice could
+        harm another block."""
         if not entries or self._is_over is None:
             return _only(entries)
         return self._first_over(entries) or entries[0]
 
 
 def _only(entries: list[Entry[T]]) -> Entry[T]:
-    """Returns the one block that an exit fits. Raises RuntimeError rather than guess."""
+    """Returns the single block that matches an exit. Raises RuntimeError if there are none or several."""
     if not entries:
         raise RuntimeError(_NOT_ENTERED)
     if len(entries) > 1:

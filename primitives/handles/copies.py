@@ -1,4 +1,4 @@
-"""Copies the arguments that the client encodes only after the program has gone on."""
+"""Copies arguments that the client encodes later, when the program may already have changed them."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ _KEPT: Final = (Iterator, Position, ReadLevel, Taking)
 
 
 def as_it_is_now(given: Any) -> Any:
-    """Returns a copy that later changes of ``given`` do not reach. What is no value stays, for the call to
-    use or to refuse."""
+    """Returns a deep copy that later changes of the argument do not affect. Objects that are not data are
+    returned uncopied, for the call to use or reject."""
     try:
         return _copied(given)
-    except RecursionError:  # It is nested too deeply to be stored.
+    except RecursionError:  # The value is nested too deeply to be stored anyway.
         return given
 
 
 def _copied(given: Any) -> Any:
     kind = type(given)
-    if kind in _PLAIN or kind is object:  # The latter is a marker, which must stay itself.
+    if kind in _PLAIN or kind is object:  # A bare object is a sentinel and must keep its identity.
         return given
     if kind is dict:  # deepcopy is slow for the usual values.
         return {key: _copied(value) for key, value in given.items()}
@@ -45,8 +45,9 @@ def _copied(given: Any) -> Any:
 
 
 def _copied_by_parts(given: Any) -> Any:
-    """For a view of a dict, or a record that has a lock or a connection besides its fields."""
-    from quorate.primitives.wire.typed_codec import with_fields  # It loads msgspec.
+    """Copies an object that ``deepcopy`` rejects, such as a dict view, or a record that has a lock or a
+    connection besides its fields."""
+    from quorate.primitives.wire.typed_codec import with_fields  # Imported late because it loads msgspec.
 
     if (record := with_fields(given, _copied)) is not None:
         return record

@@ -1,9 +1,9 @@
 """Calls compare values, not bytes. Each call that compares, finds or removes by value uses this module.
 
 One value has many stored *forms*. Its dicts may have another order, an older class may have left out a field,
-and another language may have written it. Only the client knows the type, so state machines compare bytes. A
-call that misses its value therefore reads the candidates, and names one that is equal by its stored bytes.
-The cluster still decides, so the call stays atomic.
+and another language may have written it. Only the client knows the type, so state machines compare bytes. If
+the bytes do not match, the call therefore reads the candidates, finds an equal value, and retries with that
+value's stored bytes. The cluster still decides, so the call stays atomic.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ class Sought:
     __slots__ = ("_codec", "_matches", "_value", "encoded")
 
     def __init__(self, codec: Codec, value: Any, *, normal: bool = False) -> None:
-        """``normal``: see ``Codec.encode_normal``. Raises TypeError or TooLarge."""
+        """``normal`` selects ``Codec.encode_normal`` to encode the value. Raises TypeError or TooLarge."""
         self._codec: Final = codec
         self._value: Final = value
         self._matches: Callable[[bytes], bool] | None = None
         self.encoded: Final = codec.encode_normal(value) if normal else codec.encode(value)
-        """The form that this program writes."""
+        """The value as this program encodes it."""
 
     @property
     def has_forms(self) -> bool:
-        """Whether it may be stored with other bytes than ``encoded``."""
+        """Whether the value may be stored as other bytes than ``encoded``."""
         return self._codec.has_forms(self._value)
 
     def matches(self, stored: bytes) -> bool:
-        """Whether these bytes are one of its forms."""
+        """Whether ``stored`` is one of the encodings of this value."""
         if self._matches is None:
             self._matches = self._codec.matcher(self.encoded)
         return self._matches(stored)
@@ -49,8 +49,9 @@ class Sought:
         send: Callable[[list[Any], bytes], Awaitable[Answer]],
         find: Callable[[], Awaitable[bytes | None]],
     ) -> bool:
-        """Sends a command that needs this value, and again if the value is stored in another form. Returns
-        whether it took effect. ``request`` builds it for a form, and ``find`` reads the stored form."""
+        """Sends a command that is conditional on this value, and resends it if the value is stored in another
+        encoding. Returns whether the command took effect. ``request`` builds the command for an encoding, and
+        ``find`` reads the stored encoding."""
 
         async def corrected(written: bytes | None) -> Request | None:
             if written is not None:
@@ -59,7 +60,7 @@ class Sought:
             return None if stored is None else request(stored)
 
         step = port.gathering.step
-        if step is not None:  # The transaction repeats itself as a whole.
+        if step is not None:  # In a transaction, the whole transaction is retried instead.
             step.correct_with(corrected)
         asked: Request | None = request(self.encoded)
         while asked is not None:

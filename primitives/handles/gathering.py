@@ -2,7 +2,7 @@
 
 A transaction runs the ordinary methods of handles, each up to its first request. Meanwhile the port sends
 nothing, and passes the request to the step that is being gathered. A method that would need a second command
-says so by one of the functions here, before its first one.
+declares that through one of the functions here, before it sends its first command.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Request = tuple[list[Any], bytes]
 
 
 class GatheredStep(Protocol):
-    """Takes the requests of a method that is a step of a transaction."""
+    """Receives the requests of a handle's method that runs as a step of a transaction."""
 
     def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool, *, key: bytes | None
@@ -31,58 +31,61 @@ class GatheredStep(Protocol):
     def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
     ) -> Awaitable[Answer]:
-        """The same for a query."""
+        """Makes a query part of the transaction, and waits for its answer."""
 
     @property
     def may_branch(self) -> bool:
-        """Whether its primitive has partitions, and the transaction may use several."""
+        """Whether the step's primitive has partitions, and the transaction may use several of them."""
 
     def branch(
         self, keys: Sequence[bytes] | None, call: Callable[[int, list[int]], Awaitable[T]]
     ) -> Awaitable[list[T]]:
-        """Makes a step of ``call`` for each partition with some of the ``keys``, or for all if that is None.
-        ``call`` gets the partition, and the indexes of its keys."""
+        """Runs ``call`` as a separate step for each partition that holds some of ``keys``, or for every
+        partition if ``keys`` is None. ``call`` gets the partition and the indexes of its keys."""
 
     def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Makes a call that is no part of the transaction."""
 
     def correct_with(self, correction: Callable[[bytes | None], Awaitable[Request | None]]) -> None:
-        """If the step's command misses its condition, the transaction is sent again with the request that
-        ``correction`` returns, unless that is None. It gets the value that earlier steps write, if any."""
+        """Registers a retry hook. If the step's command fails its condition, the transaction is resent with
+        the request that ``correction`` returns, unless it returns None. ``correction`` gets the value that
+        earlier steps write, if any."""
 
     def expect(self, op: int, args: list[Any]) -> None:
-        """Announces a query that may follow the method's first one. The transaction includes it if there is
-        room. Other queries come after the transaction: see ``late_reads.py``."""
+        """Announces a query that may follow the method's first query. The transaction includes it if there is
+        room. Other queries run after the transaction: see ``late_reads.py``."""
 
     def depend_on(self, matters: Callable[[StreamEvent], bool]) -> None:
-        """Says which changes of keys affect the method's result. By default, all do."""
+        """Declares which key changes affect the method's result. By default, all do."""
 
     def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
-        """See ``many.former_values``. Returns None if the transaction has read all keys."""
+        """Returns the values that ``keys`` had in the transaction, by index, for the keys that have changed
+        since; see ``many.former_values``. Returns None if the transaction itself has read all keys."""
 
     def refusal(self, reason: str) -> Exception:
-        """The error for a method that cannot be a step."""
+        """Returns the error to raise for a method that cannot be a step."""
 
     def unmet(self) -> Exception:
-        """The error for a step whose condition is known not to hold."""
+        """Returns the error to raise for a step whose condition is known not to hold."""
 
 
 class Gathering:
-    """Where a port's requests go. It changes only between two waits of its client's event loop."""
+    """Says whether a port's requests go to a transaction's step or to the cluster. It changes only between
+    two awaits of the client's event loop."""
 
     __slots__ = ("step",)
 
     def __init__(self) -> None:
         self.step: GatheredStep | None = None
-        """The step whose method runs now. None: requests go to the cluster."""
+        """The step whose method is running, or None if requests go to the cluster."""
 
 
 class GatheringPort(Protocol):
-    """A ``handle.ClientPort``."""
+    """The part of ``handle.ClientPort`` that this module needs."""
 
     @property
     def gathering(self) -> Gathering:
-        """Where its requests go."""
+        """Says whether the port's requests go to a transaction's step or to the cluster."""
 
 
 def not_in_transactions(port: GatheringPort, reason: str) -> None:
@@ -100,7 +103,7 @@ def check_whole(port: GatheringPort, fitting: int, total: int) -> None:
 
 
 def beforehand(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-    """Makes a read that prepares a conditional command, or waits for the rest of a command's work. In a
-    transaction it comes before all steps, or after them."""
+    """Runs ``call``, which either reads to prepare a conditional command, or waits for the rest of a
+    command's work. In a transaction, the call runs before all steps or after them."""
     step = port.gathering.step
     return call() if step is None else step.outside(call)

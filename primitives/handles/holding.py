@@ -46,8 +46,9 @@ RELEASED: Final = "released"
 
 
 class BoundEntries(dict[bytes, tuple[Lease, int]]):
-    """By key: the leases that are kept alive for entries that a handle bound to the session, each with the
-    revision of that write. Tasks may get their answers in any order, so revisions order the writes."""
+    """Maps the key of each entry that a handle bound to the session to the lease that is kept alive for it,
+    and the revision of that write. Tasks may get their answers in any order, so revisions order the
+    writes."""
 
     __slots__ = ()
 
@@ -70,20 +71,21 @@ class BoundEntries(dict[bytes, tuple[Lease, int]]):
 
 
 class Interrupted(Exception):
-    """Ends a block for another thread, whose own block was left by Ctrl-C or the program's exit. That is no
-    failure of what the block did."""
+    """Ends a block on behalf of another thread, whose own block was left by Ctrl-C or the program's exit. It
+    does not mean that the block's work failed."""
 
 
 def has_failed(error: BaseException) -> bool:
-    """Whether the work of a block that ``error`` ends has failed, and was not merely stopped."""
-    if isinstance(error, SystemExit):  # As argparse raises it. By custom, 128 plus a signal means a stop.
+    """Whether ``error`` means that a block's work failed, as opposed to being stopped."""
+    # For example from argparse. By convention, 128 plus a signal number means a stop.
+    if isinstance(error, SystemExit):
         code: object = getattr(error, "code", None)  # It may have any type, unlike in Python's stubs.
         return code is not None and not (isinstance(code, int) and (code == 0 or 128 < code <= 192))
     return isinstance(error, Exception) and not isinstance(error, Interrupted)
 
 
 class _BlockGuard:
-    """Cancels a block when a lease is lost, except while a release is under way or done."""
+    """Cancels a block when a lease is lost, except while a release is in progress or done."""
 
     __slots__ = ("_guard", "_is_entered", "_lease", "_scope")
 
@@ -93,12 +95,12 @@ class _BlockGuard:
         self.start()
 
     def start(self) -> None:
-        """Cancels the block at once if the lease is lost already."""
+        """Starts guarding the block. Cancels it at once if the lease is already lost."""
         self._guard = self._lease.guard(self._scope).__enter__()
         self._is_entered = True
 
     def stop(self) -> None:
-        """May be repeated."""
+        """Stops guarding the block. May be called repeatedly."""
         if self._is_entered:
             self._is_entered = False
             self._guard.__exit__(None, None, None)
@@ -119,7 +121,7 @@ class Held(Taking):
     _ALLOWS_TASKLESS = False
 
     WHAT: ClassVar[str]
-    """In messages, before the primitive's name: ``the lock``.
+    """The noun that messages put before the primitive's name, such as ``the lock``.
 
     :meta private:
     """
@@ -145,11 +147,12 @@ class Held(Taking):
         """Whether this object has yet to release the lease."""
         lease.hold()
         self._scope: BlockScope | None = None
-        """Cancels its block. None until that is entered."""
+        """The scope that cancels the grant's block. None until the block is entered."""
         self._reason: Exception | None = None
-        """Why its block was cancelled, unless the lease was lost."""
+        """The error for which the grant's block was cancelled. None if it was not, or if a lost lease
+        cancelled it."""
         self._guard: _BlockGuard | None = None
-        """While its block runs."""
+        """The guard that cancels the block if the lease is lost. None while no block runs."""
         self.token: Final = token
         """The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
         which must reject lower tokens: a client may be paused and act after its lease was lost."""
@@ -157,17 +160,17 @@ class Held(Taking):
     @property
     def state(self) -> str:
         """``connected``, ``suspended`` (not confirmed for a while, but still held), ``lost`` or ``released``,
-        by the clock at this moment."""
+        judged by the clock right now."""
         return RELEASED if self._released else self._lease.state
 
     @property
     def lost(self) -> bool:
-        """Whether it was lost before it was released."""
+        """Whether the grant was lost before it was released."""
         return self.state == LeaseState.LOST
 
     def remaining(self) -> float:
-        """Seconds for which it is certainly still held, even if the cluster cannot be reached; 0 if it is
-        lost or released.
+        """Returns the seconds for which the grant is certainly still held, even if the cluster cannot be
+        reached; 0 if it is lost or released.
 
         No other client gets it before that time has passed, even if the holder learns of a loss earlier.
         The holder gives it up sooner only when it releases the grant, leaves the block, or closes its
@@ -201,7 +204,7 @@ class Held(Taking):
 
     @single_request(WRITE, taskless=True)
     async def release(self) -> bool:
-        """Releases it and waits for the cluster. Returns False if it was already lost or released.
+        """Releases the grant and waits for the cluster. Returns False if it was already lost or released.
 
         If the call is cancelled, the release continues in the background. In a block, the rest of the block
         is no longer cancelled when the lease is lost.
@@ -214,7 +217,7 @@ class Held(Taking):
             answer = await self._send_release()
         except SessionLost:
             return False
-        except TimeoutError:  # As after a cancellation, the release goes on.
+        except TimeoutError:  # As after a cancellation, the release continues in the background.
             raise
         except Exception:
             self._undo_release()
@@ -225,14 +228,16 @@ class Held(Taking):
         return answer.code == Code.OK
 
     def abandon(self) -> None:
-        """Sends no release, so it lasts until the lease ends. A task's attempt then counts as lost.
+        """Marks the grant as released without sending a release, so the cluster keeps it until the lease
+        ends. A task's attempt then counts as lost.
 
         :meta private:
         """
         self._released = True
 
     def leave_to_session(self) -> None:
-        """Like :meth:`abandon`, and does not let a deletion go on either. For a client that is closing.
+        """Abandons the grant, like :meth:`abandon`, but also keeps the lease held, so that a waiting deletion
+        does not proceed. Used when the client is closing.
 
         :meta private:
         """
@@ -240,22 +245,23 @@ class Held(Taking):
 
     @property
     def is_done(self) -> bool:
-        """Whether the holder has let go for good.
+        """Whether the holder has given up the grant for good and no longer holds its lease.
 
         :meta private:
         """
         return not self._holds_lease
 
     async def _release_deleted(self) -> None:
-        """Lets the deletion that waits for this grant go on. The grant stays lost."""
+        """Sends the release that a pending deletion is waiting for. The grant's state stays lost."""
         try:
-            with suppress(QuorateError):  # The client also lets go by itself, once the lease is released.
+            # The client also releases the grant by itself, once the lease is released.
+            with suppress(QuorateError):
                 await self._send_release()
         finally:
             self._release_lease()
 
     def _begin_release(self) -> bool:
-        """Counts it as released from now on. Returns False if it was already lost or released."""
+        """Marks the grant as released. Returns False if it was already lost or released."""
         if self._released:
             return False
         if self._lease.state == LeaseState.LOST:
@@ -267,19 +273,19 @@ class Held(Taking):
         return True
 
     def _undo_release(self) -> None:
-        """Counts it as held again, because the release has failed."""
+        """Marks the grant as held again, because the release has failed."""
         self._released = False
         if self._guard is not None:
             self._guard.start()
 
     @property
     def _called(self) -> str:
-        """The primitive's name, in messages."""
+        """The primitive's name, as messages show it."""
         return split_name(self._ref.name)[1]
 
     async def _send_release(self) -> Answer:
-        """Sends the command that releases it. The answer's code is OK if it was held. If the call is
-        cancelled, the command continues in the background."""
+        """Sends the command that releases the grant. The answer's code is OK if the grant was held. If the
+        call is cancelled, the command continues in the background."""
         raise NotImplementedError
 
     def _release_lease(self) -> None:
@@ -290,41 +296,43 @@ class Held(Taking):
             self._lease.release()
 
     async def _release_after_success(self) -> None:
-        """Releases it after a block without an error, shielded from cancellation for ``RELEASE_SECONDS``.
-        The wait ends with the lease, since the cluster then releases it anyway."""
+        """Releases the grant after its block succeeded, shielded from cancellation for ``RELEASE_SECONDS``.
+        The wait ends if the lease is lost, since the cluster then releases the grant anyway."""
         with shelter(RELEASE_SECONDS) as sheltered, Patience(True):
             await self.release()
         if sheltered.cancelled_caught:
-            # The release goes on in the background. This command is applied after it, so its answer shows
-            # that it is done.
+            # The first release continues in the background. This second command is applied after it, so its
+            # answer shows that the release is done.
             with anyio.CancelScope() as scope, self._lease.guard(scope), Patience(True):
                 await self._send_release()
             if scope.cancelled_caught and not self._lease.is_deleted:
                 self._unconfirmed()
 
     def _unconfirmed(self) -> None:
-        """The lease was lost after the block, and before the cluster confirmed the release."""
+        """Called if the lease was lost after the block ended, but before the cluster confirmed the
+        release."""
 
     def _outcome_of(self, error: BaseException) -> BaseException:
-        """Returns the error that leaves a block which has raised ``error``. Called in the block's thread."""
+        """Returns the error to propagate from a block that raised ``error``. Called in the block's thread."""
         return error
 
     def _note_error(self, error: BaseException) -> None:
-        """Gets the error of another thread's block, in that thread. Its own block sees only a stand-in."""
+        """Called with the error that another thread's block raised, in that thread. The grant's own async
+        block sees only a stand-in error."""
 
     async def _release_after_error(self, error: BaseException) -> None:
-        """Releases it while the block's ``error`` propagates. An error of the release does not replace
-        that."""
+        """Releases the grant while the block's ``error`` propagates. Errors of the release are suppressed, so
+        that they do not replace ``error``."""
         with suppress(QuorateError), shelter(RELEASE_SECONDS), Patience(True):
             await self.release()
 
     @property
     def _is_taken_away(self) -> bool:
-        """Whether another client has ended it, so that ``remaining()`` may have promised more time."""
+        """Whether another client has ended the grant, possibly sooner than ``remaining()`` promised."""
         return self._lease.is_deleted or self._reason is not None
 
     def _deleted(self) -> QuorateError:
-        """The error of a block whose primitive was deleted."""
+        """Returns the error to raise from a block whose primitive was deleted."""
         why = "the primitive was deleted, or the user has lost the right to it"
         return SessionLost(f"{self.WHAT} {self._called!r} is lost: {why}")
 
@@ -355,7 +363,7 @@ class Held(Taking):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
-        """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
+        """Releases the grant. Raises SessionLost if it was lost, unless the block raised another error."""
         scope, guard, self._guard = self._scope, self._guard, None
         if scope is None or guard is None:
             raise RuntimeError("a block that was not entered cannot be left")
@@ -385,8 +393,9 @@ class Held(Taking):
             self._release_lease()
 
     async def _end_block_without_task(self, on_loss: Cancellable) -> None:
-        """Like ``__aexit__``, for a block that no task has entered, and that ends without an error or a loss.
-        ``on_loss`` ends the wait with the lease, since the cluster then releases the grant anyway."""
+        """Ends a block that no task has entered, and that had no error and no lost lease; otherwise like
+        ``__aexit__``. If the lease is lost, ``on_loss`` cancels the wait, since the cluster then releases the
+        grant anyway."""
         if self._guard is not None:
             self._guard.stop()
         self._guard = self._scope = None
@@ -406,7 +415,7 @@ class Fence(Held):
     __slots__ = ()
 
     async def check(self) -> bool:
-        """Asks the cluster whether it is still held. Returns False if it is lost or released.
+        """Asks the cluster whether the grant is still held. Returns False if it is lost or released.
 
         Use it as a step of a transaction: the other steps then take effect only while it is held, however
         long the program was paused. Checking first and writing afterwards leaves a gap. Needs feature level
@@ -421,7 +430,8 @@ class Fence(Held):
         return answer.code == Code.OK
 
     async def _send_check(self) -> Answer:
-        """Sends the command that checks it. Like a release, that goes to the grant's own primitive."""
+        """Sends the command that checks whether the grant is held. Like a release, it goes to the grant's own
+        primitive."""
         raise NotImplementedError
 
 
@@ -438,7 +448,8 @@ H = TypeVar("H", bound=Held)
 
 
 def missing_from_lock(lock: object, name: str) -> AttributeError:
-    """The error for an attribute that a lock does not have. In most systems, the lock has ``release``."""
+    """Returns the AttributeError for an attribute that a lock lacks. It adds a hint for ``release``, which
+    locks have in most other libraries."""
     text = f"{type(lock).__name__!r} object has no attribute {name!r}"
     if name == "release":
         text += ": release the grant that acquire() returned, or write a `with` block"
@@ -483,7 +494,8 @@ class Acquirer(Taking, Generic[H]):
         entry: Entry[H] = Entry(frame, current_callers()[-1])
         grant = await self.acquire()
         if entry.is_statement and is_coroutine(frame):
-            grant._begin_block(statement_scope(grant._port, grant))  # Saves the search for its origin.
+            # Avoids inspecting the stack for the block's origin.
+            grant._begin_block(statement_scope(grant._port, grant))
         else:
             await grant.__aenter__()
         self._blocks.add(entry, grant)
@@ -506,7 +518,7 @@ class Acquirer(Taking, Generic[H]):
             raise TypeError(f"a plain `with` cannot wait: write `async with` for {self!r}")
 
         def __exit__(self, *_: object) -> None:
-            """Python asks for it before it calls ``__enter__``."""
+            """Exists only because Python looks up ``__exit__`` before it calls ``__enter__``."""
 
 
 publish(Holder)

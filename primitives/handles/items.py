@@ -24,7 +24,7 @@ class Turns:
     def __init__(self) -> None:
         self._is_taken = False
         self._ended: anyio.Event | None = None
-        """Set at the end of the present turn; None if no task waits for that."""
+        """Set when the current turn ends; None if no task is waiting."""
 
     async def __aenter__(self) -> None:
         """Waits until no other task has its turn."""
@@ -46,7 +46,7 @@ class Turns:
 
 class Paged(AsyncIterator[T]):
     """Iterates over rows that a subclass reads page by page. It needs no closing. Each page waits for the
-    cluster and may raise ``QuorateError``. Tasks may share it: each item goes to one."""
+    cluster and may raise ``QuorateError``. Tasks may share it: each item goes to only one task."""
 
     __slots__ = ("_rows", "_turning")
 
@@ -57,7 +57,7 @@ class Paged(AsyncIterator[T]):
     async def __anext__(self) -> T:
         while not self._rows:
             async with self._turning:
-                if not self._rows:  # Else another task has read the page.
+                if not self._rows:  # Another task may have read the page meanwhile.
                     await self._turn()
         return self._item(self._rows.popleft())
 
@@ -66,7 +66,7 @@ class Paged(AsyncIterator[T]):
         raise NotImplementedError
 
     def _item(self, row: Any) -> T:
-        return row  # type: ignore[no-any-return]  # unless a subclass decodes them, rows are the items
+        return row  # type: ignore[no-any-return]  # Unless a subclass decodes them, the rows are the items.
 
 
 class Items(Taking, Generic[T]):

@@ -1,4 +1,4 @@
-"""Blocks whose value a background task keeps up, through outages and lost sessions."""
+"""``async with`` blocks whose value a background task maintains, through outages and lost sessions."""
 
 from __future__ import annotations
 
@@ -30,17 +30,19 @@ class Kept(Protocol):
     """The value of a :class:`Keeping` block."""
 
     async def _keep(self, ready: anyio.Event) -> None:
-        """Makes one attempt, which lasts until it raises. Sets ``ready`` once the block may begin."""
+        """Makes one attempt to maintain the value, and runs until it raises. Sets ``ready`` once the block
+        may begin."""
 
     def _end(self, error: Exception | None) -> None:
-        """No attempt follows, because of ``error`` or because the block is over."""
+        """Called when no further attempt follows, because of ``error`` or because the block has ended."""
 
 
 K = TypeVar("K", bound=Kept)
 
 
 class Keeping(Generic[K]):
-    """Keeps the value that ``make`` returns for a block. An error that no retry can fix ends the block."""
+    """A context manager that maintains the value from ``make`` in the background while its block runs. An
+    error that no retry can fix ends the block."""
 
     def __init__(self, make: Callable[[], K]) -> None:
         self._make: Final = make
@@ -68,7 +70,7 @@ class Keeping(Generic[K]):
             while True:
                 await _attempt(kept, ready)
         except Exception as error:
-            self._error = error  # For the block, which ends now.
+            self._error = error  # ``__aexit__`` raises it once the block is cancelled.
             self._scope.cancel()
         finally:
             kept._end(self._error)
@@ -76,7 +78,8 @@ class Keeping(Generic[K]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool:
-        """Ends the task. Raises the reason if it has ended before, unless the block raised another error."""
+        """Stops the background task. If the task had failed, raises its error, unless the block raised
+        another error."""
         try:
             is_over = bool(self._scope.__exit__(kind, error, trace))
         finally:
@@ -87,7 +90,8 @@ class Keeping(Generic[K]):
 
 
 async def _attempt(kept: Kept, ready: anyio.Event) -> None:
-    """Returns when the next attempt is due. A program that is only starting gets refusals, as at a quota."""
+    """Makes one attempt, and returns when the next one is due. Until the value is first ready, refusals such
+    as an exceeded quota are raised instead of retried."""
     PATIENCE.set(ready.is_set() or None)
     try:
         await kept._keep(ready)

@@ -1,4 +1,4 @@
-"""Lets loops that run for a program's life outlast whatever their client outlasts.
+"""Lets loops that run for a program's lifetime survive every outage that their client survives.
 
 A call fails if the cluster is silent for ``call_timeout``, or refuses a token whose file may still get a new
 one. A loop waits instead. ``PATIENCE`` tells the client which of the two a request or a watch belongs to.
@@ -27,10 +27,11 @@ T = TypeVar("T")
 PAUSE_SECONDS: Final = 1.0
 """The pause before another attempt, after the cluster has refused one."""
 _PASSING: Final = (DiskFull, QuotaExceeded, SessionClosing, Unavailable)
-"""Not their subclasses, such as ClientClosed."""
+"""Errors that go away by themselves. Their subclasses, such as ClientClosed, do not count."""
 PATIENCE: Final[ContextVar[bool | None]] = ContextVar("quorate patience", default=None)
-"""True in a loop, and False in a call that waits with a watch. By default a request belongs to a call, and
-the wait for a watch's next event to a loop."""
+"""Whether requests and watches wait through outages: True in a long-running loop, False in a single call that
+waits with a watch. With None, a request fails like a call, and the wait for a watch's next event continues
+like a loop."""
 
 
 class Patience:
@@ -51,12 +52,13 @@ class Patience:
 
 
 def is_passing(error: QuorateError) -> bool:
-    """Whether the error's cause ends without a change of the program."""
+    """Whether the error's cause goes away without a change to the program."""
     return is_of_late_token(error) or type(error) in _PASSING
 
 
 async def outlast(attempt: Callable[[], Awaitable[T]]) -> T:
-    """Waits for a loop's next item. Repeats ``attempt`` after errors that pass."""
+    """Returns the result of ``attempt``, which waits for a loop's next item. Retries after transient
+    errors."""
     with Patience(True):
         while True:
             try:
@@ -77,7 +79,7 @@ class Resumable(AsyncGenerator[T, None]):
 
     def __init__(self, begin: Callable[[], AsyncGenerator[T, None]]) -> None:
         self._begin: Callable[[], AsyncGenerator[T, None]] | None = begin
-        """None at the end."""
+        """Creates the underlying generator. None once the iteration has ended."""
         self._items: AsyncGenerator[T, None] | None = None
 
     async def asend(self, value: None) -> T:

@@ -14,9 +14,9 @@ F = TypeVar("F")
 READ: Final = "read"
 WRITE: Final = "write"
 WAIT: Final = "wait"
-"""A write that may wait for other clients. It begins in its turn, and holds up no later call."""
+"""The kind of a write that may wait for other clients. It starts in order, but does not delay later calls."""
 READ_AND_WAIT: Final = "read_and_wait"
-"""Like ``WAIT``, for a call that begins with a read."""
+"""The kind of a call that begins with a read and may then wait for other clients, as in ``WAIT``."""
 ALONE: Final = "alone"
 """The kind of a method without a mark."""
 

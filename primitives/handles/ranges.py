@@ -1,7 +1,7 @@
 """Client calls about the order of a sorted map or set: neighbours, ranges in pages, and generated keys.
 
-Keys are spread over partitions by their hash. So whatever concerns the order asks all partitions, and merges
-their answers. With one partition, as is the default, that is a single request.
+Keys are spread over partitions by their hash. So every call that depends on the order asks all partitions,
+and merges their answers. With one partition, as is the default, that is a single request.
 """
 
 from __future__ import annotations
@@ -51,14 +51,15 @@ _EMPTY: Final = ("", b"")
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """A range of encoded keys, from ``start`` to before ``end``; empty: no bound."""
+    """A range of encoded keys, from ``start`` up to but excluding ``end``. An empty key means no bound."""
 
     start: bytes = b""
     end: bytes = b""
 
     @classmethod
     def between(cls, start: Key | None, end: Key | None) -> Bounds:
-        """From the key ``start`` to before the key ``end``; None: no bound."""
+        """Returns the range from the key ``start`` up to but excluding the key ``end``. None means no
+        bound."""
         return cls(*(b"" if key is None else encode_key(key) for key in (start, end)))
 
     @classmethod
@@ -72,7 +73,8 @@ class Bounds:
 
     @classmethod
     def to_remove(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
-        """Returns the bounds of a range, or of a prefix. Raises ValueError if nothing is given."""
+        """Returns the bounds of a range or a prefix to remove. Raises ValueError if they are missing or
+        empty, which would remove everything."""
         if start is None and end is None and prefix is None:
             raise ValueError("name a range or a prefix; clear() removes everything")
         if prefix in _EMPTY or (start in _EMPTY and end is None):
@@ -82,14 +84,15 @@ class Bounds:
 
     @classmethod
     def with_prefix(cls, prefix: str | bytes) -> Bounds:
-        """All keys of the prefix's type that begin with it."""
+        """Returns the range of all keys that have the prefix's type and begin with it."""
         data = _encoded_prefix(prefix)
         stem = data.rstrip(b"\xff")
         return cls(data, stem[:-1] + bytes((stem[-1] + 1,)))
 
     @classmethod
     def beside(cls, key: Key, *, below: bool, inclusive: bool) -> Bounds:
-        """The keys below or above ``key``, or also the key itself."""
+        """Returns the range of keys below ``key``, or above it. With ``inclusive``, the range includes the
+        key itself."""
         data = encode_key(key)
         if below:
             return cls(b"", _behind(data) if inclusive else data)
@@ -100,7 +103,8 @@ class Bounds:
         return self.start <= key and (not self.end or key < self.end)
 
     def describe(self) -> str:
-        """Names the range's first key, for messages. The end of a prefix is no key."""
+        """Describes the range by its first key, for messages. The end is left out, because the end of a
+        prefix range is not a valid key."""
         return f"from {decode_key(self.start)!r}" if self.start else "from the first key"
 
 
@@ -116,8 +120,8 @@ def _encoded_prefix(prefix: str | bytes) -> bytes:
 
 
 def refuse_revision_of_missing(ref: Reference, revision: int | None) -> None:
-    """Raises Compacted for a revision above 0 of a key space that does not exist. An empty result would
-    claim that it had no entries then."""
+    """Raises Compacted if a read asks for a revision above 0 of a key space that does not exist. An empty
+    result would wrongly claim that the key space had no entries at that revision."""
     if revision:
         raise Compacted(
             f"revision {revision} of {shown_name(ref.name)} is gone: the key space does not exist, since it"
@@ -129,11 +133,11 @@ class Ranges(AsyncIterator[Page[T]]):
     """Iterates over the pages of a range, and merges those of all partitions. ``made`` turns a row into an
     item.
 
-    Each page is read anew from where the last one ended. It ends at the first key behind which a partition
-    has more entries than it sent.
+    Each page is a new read from where the previous page ended. It ends at the first key after which some
+    partition has more entries than it sent.
 
-    A type that keeps earlier revisions, in one partition, gives the ``revision`` to read, 0 for the present
-    one. Then all pages show the same revision.
+    A type that keeps earlier revisions, in one partition, passes the ``revision`` to read, or 0 for the
+    current one. Then all pages show the same revision.
     """
 
     __slots__ = (
@@ -171,7 +175,7 @@ class Ranges(AsyncIterator[Page[T]]):
         self._reverse: Final = reverse
         self._left = limit
         self._bounds: Bounds | None = bounds
-        """The rest of the range; None when all is read."""
+        """The unread part of the range; None once everything is read."""
         self._revision = revision
         self._has_begun = False
         self._turning: Final = Turns()
@@ -189,10 +193,11 @@ class Ranges(AsyncIterator[Page[T]]):
         if bounds is None or self._left == 0:
             raise StopAsyncIteration
         source = self._source
-        # A count that is out of date only changes the size of the page.
+        # A stale partition count is harmless: it only changes the size of the page.
         count = source.partitions if self._has_begun else await source.port.partitions(source.ref) or 1
         wanted = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
-        # Each partition holds about the same share of the page. A few more rows save another page.
+        # Each partition holds about the same share of the page. Asking for a few extra rows often saves
+        # another page.
         share = wanted // count
         rows_max = min(wanted, share + isqrt(share) + 3)
         args = [bounds.start, bounds.end, rows_max, self._values, self._reverse]
@@ -211,7 +216,7 @@ class Ranges(AsyncIterator[Page[T]]):
             self._revision = answers[0].revision
         rows, self._bounds = _merged(answers, bounds, wanted, reverse=self._reverse)
         if self._revision is not None and rows and not rows[-1][1]:
-            rows.pop()  # It only says where the next page begins.
+            rows.pop()  # This row is not an entry: it only marks where the next page begins.
         if self._left is not None:
             self._left -= len(rows)
         revisions = [answer.revision for answer in answers] if self._revision is None else [self._revision]
@@ -222,7 +227,8 @@ class Ranges(AsyncIterator[Page[T]]):
 def _merged(
     answers: list[Answer], bounds: Bounds, rows_max: int, *, reverse: bool
 ) -> tuple[list[Row], Bounds | None]:
-    """Joins the partitions' pages to one. Also returns the range behind it, or None if nothing follows."""
+    """Merges the partitions' pages into one page. Returns its rows and the remaining range, or None if
+    nothing follows."""
     rows: list[Row] = []
     ends: list[bytes] = []
     for answer in answers:
@@ -288,8 +294,8 @@ async def find_end(
 async def _ends(
     port: ClientPort, ref: Reference, bounds: Bounds, *, last: bool, values: bool, read: ReadLevel
 ) -> list[tuple[int, Row]]:
-    """The first or the last entry of each partition that has one, with its partition. The one to find is the
-    first of them."""
+    """Returns the first (or last) entry of each non-empty partition, with its partition. The list is sorted
+    so that the overall first (or last) entry comes first."""
     args = [bounds.start, bounds.end, 1, values, last]
     answers = await everywhere(
         port, ref, lambda at: port.query(ref, QueryOp.RANGE, args, partition=at, read=read)
@@ -301,8 +307,9 @@ async def _ends(
 async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None:
     """Removes the first or the last entry and returns it, or None.
 
-    With several partitions, the entry is the end of its partition, and lies before the ends of all others, as
-    they were read. If others have removed it meanwhile and no other such entry is left, this reads again.
+    With several partitions, the entry is the first (or last) of its partition, and comes before those of all
+    other partitions, as they were read. If other clients have removed it meanwhile and no other such entry is
+    left, this reads again.
     """
     return await until_current(ref, partial(_pop_end, port, ref, last=last))
 
@@ -337,7 +344,8 @@ async def append(
     *,
     deferred: bool = False,
 ) -> bytes:
-    """Sets an entry with a generated key, and returns that. ``more`` are the arguments after the number.
+    """Sets an entry with a generated key, and returns the key. ``more`` are the command's arguments after the
+    prefix and the number.
 
     A pinned primitive chooses the number in the same command. Otherwise the partition of the prefix chooses
     it, and the partition of the key sets the entry."""

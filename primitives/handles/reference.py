@@ -8,7 +8,7 @@ from quorate.primitives.wire.ids import PrimitiveId, SlotId
 
 
 class Resolved(NamedTuple):
-    """The primitive that a name stood for."""
+    """The result of looking up a name: the primitive's id, number of partitions and configuration."""
 
     primitive: PrimitiveId
     spread: int
@@ -16,7 +16,7 @@ class Resolved(NamedTuple):
 
 
 class Reference:
-    """Names a primitive, and has what the client has found out about it.
+    """Names a primitive, and caches what the client has found out about it.
 
     The handle sets the first five fields, and they never change. ``partitions`` is the number to create the
     primitive with: 0 for pinned, None for ``PARTITIONS_DEFAULT``. With a ``config``, an existing primitive
@@ -46,20 +46,20 @@ class Reference:
         self.partitions: Final = partitions
         self.config: Final = config
         self.primitive: PrimitiveId | None = None
-        """Its id, or None before the name is resolved."""
+        """The primitive's id, or None before the name is resolved."""
         self.spread: int | None = None
-        """Its number of partitions, 0 if pinned, or None before the name is resolved."""
+        """The primitive's number of partitions, 0 if it is pinned, or None before the name is resolved."""
         self.last: Resolved | None = None
-        """The primitive that the name was last resolved to. It stays when that is deleted, since grants may
-        still belong to it."""
+        """The primitive that the name was last resolved to. It is kept after the primitive is deleted, since
+        grants may still belong to it."""
         self.slots: list[SlotId | None] = []
-        """The slots of its partitions; None for those not needed yet."""
+        """The slot of each partition; None for a slot that has not been needed yet."""
         self.only: PrimitiveId | None = None
-        """If set, calls reach no other primitive: they create none, and raise Deleted if another one has the
-        name."""
+        """If set, calls reach only the primitive with this id. They never create a primitive, and raise
+        Deleted if another primitive has taken the name."""
 
     def fixed(self, found: Resolved) -> Reference:
-        """Returns a reference to this one primitive of the name."""
+        """Returns a new reference that reaches only this primitive, never a later one of the same name."""
         ref = Reference(self.namespace, self.name, self.type, self.partitions, None)
         ref.only = found.primitive
         ref.resolve(found)

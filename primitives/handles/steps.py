@@ -26,8 +26,8 @@ class NotApplied(QuorateError):
 
 
 class ConditionFailed(NotApplied):
-    """No step of a transaction took effect, because the condition of one did not hold, as when ``check`` or
-    ``compare_and_set`` finds that an entry has changed. Read again, and decide anew."""
+    """No step of a transaction took effect, because the condition of one step did not hold, as when ``check``
+    or ``compare_and_set`` finds that an entry has changed. Read again, and decide on the new data."""
 
 
 class Step(Generic[T_co]):
@@ -53,7 +53,7 @@ class Step(Generic[T_co]):
 
 
 class ReadStep(Step[T_co]):
-    """A step of the package's own whose function changes nothing."""
+    """A read-only step that Quorate builds internally."""
 
     __slots__ = ()
 
@@ -69,7 +69,7 @@ def step(method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Step[T
 def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
     """Returns a step for ``transact``: a method of a handle, a task or a grant, with its arguments, as in
     ``step(shipping.submit, order, priority=5)``. Type checkers check the arguments, and know the result.
-    The step keeps its arguments themselves: ``transact`` takes them as they are then.
+    The step does not copy its arguments: ``transact`` uses their values at the time of its call.
 
     Type checkers know the results of up to six steps. The tuple ``(method, *arguments)`` is a step without
     types.
@@ -79,7 +79,7 @@ def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
     - ``compare_and_set``, ``put_if_absent``, ``replace``, and ``check`` of a map or a value;
     - ``remove`` or ``pop`` of a missing entry, and ``add`` of an element that a set has;
     - ``poll``, ``try_take`` and ``try_acquire`` that get nothing;
-    - ``check``, ``complete``, ``extend`` and ``release`` of what is lost;
+    - ``check``, ``complete``, ``extend`` and ``release`` of a lost grant or task;
     - ``transact`` of a key space whose checks fail, unless it has ``otherwise``.
 
     Calls that only report how much they changed never fail that way: ``put`` of a multimap, ``add_all`` of
@@ -108,17 +108,17 @@ def _list_parameters(function: Callable[..., Any]) -> frozenset[str]:
 
 
 def has_parameter(method: Callable[..., Any], name: str) -> bool:
-    """Whether a step's method has this parameter. Those that only read have ``read``."""
+    """Whether a step's method has a parameter of this name. Read-only methods have the parameter ``read``."""
     return name in _list_parameters(getattr(method, "__func__", method))
 
 
 def is_condition(method: Callable[..., Any]) -> bool:
-    """Whether a step's method only checks something, and returns False if that fails its transaction."""
+    """Whether a step's method is a pure check, whose False result fails the transaction."""
     return method.__name__.startswith("check")
 
 
 def to_step(given: Step[Any] | tuple[Any, ...]) -> Step[Any]:
-    """Returns a step as it is, or the step of a tuple with a method and its arguments."""
+    """Converts a tuple of a method and its arguments to a step. Returns a step unchanged."""
     if isinstance(given, Step):
         return given
     if not isinstance(given, tuple) or not given:
@@ -129,7 +129,7 @@ def to_step(given: Step[Any] | tuple[Any, ...]) -> Step[Any]:
 
 
 def _remedy(given: object) -> str:
-    """Says how to correct an argument of ``transact`` that is no step."""
+    """Returns a hint on how to correct an argument of ``transact`` that is not a step."""
     if isinstance(given, list):
         return "write * before a list of steps"
     if callable(given):

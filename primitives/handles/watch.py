@@ -21,7 +21,7 @@ from quorate.primitives.wire.position import Position
 BUFFER_BYTES: Final = 4 << 20
 """The default size of a watch's buffer."""
 PROGRESS: Final = 0
-"""Only clients use this kind: the position moved without an event."""
+"""The kind of an event that only says that the position has advanced. Only clients create it."""
 
 _NONE: Final[Any] = None
 
@@ -51,7 +51,7 @@ class Event(Generic[V]):
 
     kind: str
     key: Any = None
-    """None if the event concerns all keys, or the type has none."""
+    """The key that changed. None if the event concerns all keys, or if the type has no keys."""
     value: OrNone[V] = _NONE
     """The new value; None if the key was removed."""
     previous: OrNone[V] = _NONE
@@ -69,9 +69,9 @@ class StreamEvent(NamedTuple):
     partition: int
     revision: int
     number: int
-    """Its number among the events of that revision."""
+    """The event's index among the events of its revision."""
     kind: int
-    """One of :class:`EventKind`, the type's own, or ``PROGRESS``."""
+    """One of :class:`EventKind`, a kind specific to the primitive's type, or ``PROGRESS``."""
     key: bytes = b""
     value: bytes = b""
     previous: bytes | None = None
@@ -81,8 +81,8 @@ class WatchPort(Protocol):
     """The events of one primitive, all partitions merged: each event once, those of one partition in order.
     It resumes automatically after lost connections and leader changes.
 
-    When the watch ends, ``pop`` and ``next`` first return the remaining events and then raise the reason. For
-    one task.
+    When the watch ends, ``pop`` and ``next`` first return the remaining events and then raise the reason.
+    Only one task may use it.
     """
 
     @property
@@ -96,8 +96,8 @@ class WatchPort(Protocol):
 
     @property
     def position(self) -> Position | None:
-        """The position after the last event taken, or later if no event for this watch follows until there.
-        None while the primitive does not exist."""
+        """The position after the last event taken. It may be later, if no event for this watch occurs in
+        between. None while the primitive does not exist."""
 
     async def __aenter__(self) -> WatchPort:
         """Waits until the watch is active: it includes every change made from then on. Returns at once if the
@@ -128,12 +128,13 @@ class EventShape:
     key: Callable[[bytes], Any] = _nothing
     """Decodes an event's key, unless it is empty."""
     kinds: Mapping[int, str] = field(default_factory=dict)
-    """Names of the type's own kinds."""
+    """The names of the event kinds that are specific to this type."""
     page: int | None = None
-    """The query for a page of the initial listing, with ``[after, rows, True]``; None: there is no
-    listing."""
+    """The query that reads a page of the initial listing, with the arguments ``[after, rows, True]``. None if
+    the type has no listing."""
     row: Callable[[bytes, bytes], tuple[Any, int] | None] | None = None
-    """Decodes a page's row, from its key and content, to a value and revision. None: it is no entry."""
+    """Decodes a row's key and content to a value and a revision. Returns None for a row that is not an
+    entry."""
     is_indexed: bool = False
     """Whether keys are indexes, 8 bytes, which change when elements before them come and go."""
 
@@ -171,7 +172,7 @@ class Listing:
         return self._left[0] if self._left else None
 
     def listed(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
-        """Takes a page and returns the rows that match the filter."""
+        """Advances the listing by a page, and returns the rows that match the filter."""
         found = [row for row in rows if self._wants(row[0])]
         last = rows[-1][0] if rows else self.after
         if more and not self._is_past(last):
@@ -191,8 +192,8 @@ class Listing:
         return key >= self._filter
 
     def has_listed(self, event: StreamEvent) -> bool:
-        """Whether the event's key has been listed, so that the event must be passed on. Asked once for each
-        event, in their order."""
+        """Whether the event's key has been listed, so that the event must be passed on. Call it once for each
+        event, in order."""
         if event.partition in self._done:
             return True
         if event.partition != self.partition:
@@ -204,8 +205,8 @@ class IndexListing(Listing):
     """The progress of a listing by index, of a primitive that is in one partition.
 
     The first :attr:`count` elements are listed. Events among them are passed on and may change their number.
-    Then the next page, which was requested before, begins too early or too late. If it is too late, elements
-    in between are missing, and the page is requested again from further ahead.
+    A page that was requested before such a change then begins too early or too late. If it is too late,
+    elements in between are missing, and the page is requested again from an earlier index.
     """
 
     __slots__ = ("_ahead", "_start", "count")
@@ -216,10 +217,10 @@ class IndexListing(Listing):
         self._start = 0
         """The index at which the next page begins."""
         self._ahead = 0
-        """How many elements that are already listed a page repeats, in case that some are removed."""
+        """How many already listed elements the next page repeats, in case some are removed meanwhile."""
 
     def listed(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
-        """Takes a page and returns the rows that are new."""
+        """Advances the listing by a page, and returns the rows that were not listed before."""
         found: list[tuple[bytes, bytes]] = []
         if self._start > self.count:
             self._ahead = 2 * self._ahead + 1
@@ -256,8 +257,8 @@ _INDEX: Final = struct.Struct(">Q")
 
 
 def before(key: bytes) -> bytes:
-    """A key that sorts just before ``key``. Other keys between them are possible but unlikely. Empty for an
-    empty key."""
+    """Returns a key that sorts just before ``key``, or an empty key if ``key`` is empty. Other keys between
+    the two are possible but unlikely."""
     if not key:
         return b""
     if key[-1] == 0:

@@ -1,4 +1,4 @@
-"""Watches, as users call them. All types share them; each describes how to decode its events."""
+"""The public watch API. All primitive types share it, and each type describes how to decode its events."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from quorate.primitives.wire.position import Position
 
 BUFFER_BYTES_MAX: Final = 1 << 30
 _ROWS_FOR_A_KEY: Final = 4
-"""Rows of a page that looks for one key, which is among the first."""
+"""The page size when listing a single key. The page starts just before the key, so a few rows suffice."""
 
 
 @runtime_checkable
@@ -41,18 +41,19 @@ class _FollowingPort(Protocol):
     """A :class:`WatchPort` that can serve a cache."""
 
     def keep_writes_whole(self) -> None:
-        """See :meth:`Watch._keep_writes_whole`."""
+        """Delivers the events of a revision together from now on; see :meth:`Watch._keep_writes_whole`."""
 
     def follow_name(self) -> None:
-        """See :meth:`Watch._follow_name`."""
+        """Continues with the next primitive of this name after a deletion; see :meth:`Watch._follow_name`."""
 
 
 class Watch(Generic[V]):
     """The events of a primitive: ``async with x.watch(...) as events: async for event in events``.
 
     Each change comes exactly once, and the changes of one partition in the order in which they happened. The
-    watch resumes automatically after lost connections, leader changes, node restarts and a late token. When a
-    call of the same client returns, everything that it did or saw is already in the watch's buffer.
+    watch resumes automatically after lost connections, leader changes, node restarts and a late renewal of
+    the token. When a call of the same client returns, everything that it did or saw is already in the watch's
+    buffer.
 
     Iterating waits for the next event. After the last event it raises the reason why the watch ended:
     ``WatchOverflow`` if the buffer was full while an answer waited for an event that did not fit;
@@ -90,8 +91,8 @@ class Watch(Generic[V]):
         buffer_bytes: int = BUFFER_BYTES,
         stream: Callable[..., WatchPort] | None = None,
     ) -> None:
-        """``key`` or ``prefix``, encoded, filter the events. ``stream`` opens the events in place of the
-        port's ``watch``. The rest is as in :meth:`KeyedHandle.watch`."""
+        """``key`` or ``prefix``, both encoded, filter the events. ``stream`` replaces the port's ``watch`` as
+        the source of events. The other options are those of :meth:`KeyedHandle.watch`."""
         if key is not None and prefix is not None:
             raise ValueError("a watch takes a key or a prefix, not both")
         if initial and position is not None:
@@ -182,20 +183,21 @@ class Watch(Generic[V]):
         return self._listing is not None
 
     def _keep_writes_whole(self) -> None:
-        """From now on the events of a revision arrive together, even if the network splits them."""
+        """Makes the events of a revision arrive together from now on, even if the network splits them."""
         if isinstance(self._stream, _FollowingPort):
             self._stream.keep_writes_whole()
 
     def _follow_name(self) -> None:
-        """From now on a deletion shows as ``cleared`` events, and those of the name's next primitive follow.
-        A port that cannot do so raises Deleted as before. Only after the listing."""
+        """Makes the watch survive a deletion: it reports ``cleared`` events, and continues with the next
+        primitive of the same name. A port that cannot do so still raises Deleted. Call this only after the
+        initial listing."""
         if isinstance(self._stream, _FollowingPort):
             self._stream.follow_name()
 
     @single_request(WAIT)
     def take(self) -> Event[V] | None:
-        """Returns the next event if it has arrived, otherwise None, as in another thread than the client's.
-        Only after the listing.
+        """Returns the next event without waiting. Returns None if none has arrived, or if the caller is not
+        in the client's thread. Call this only after the initial listing.
 
         :meta private:
         """
@@ -219,7 +221,7 @@ class Watch(Generic[V]):
             return
         args = [listing.after, PAGE_ROWS_MAX if self._prefix else _ROWS_FOR_A_KEY, True]
         answer = await self._port.query(self._ref, shape.page, args, partition=partition)
-        if answer is None:  # It was deleted meanwhile, which the stream reports.
+        if answer is None:  # The primitive was deleted meanwhile; the stream reports that.
             self._listing = None
             return
         # Events up to the answer's revision are older than the page, so they come first.
@@ -234,14 +236,14 @@ class Watch(Generic[V]):
         self._drain(listing)
 
     def _end_listing(self) -> None:
-        """The listing is complete, or there is nothing to list."""
+        """Ends the initial listing, because it is complete or there is nothing to list."""
         self._listing = None
         if self._progress:
             self._ready.append(Event("progress"))
 
     def _drain(self, listing: Listing, until: int | None = None) -> None:
-        """Takes the buffered events; those of the partition being listed only up to the revision
-        ``until``."""
+        """Moves the stream's buffered events to the ready queue. Events of the partition being listed are
+        held back if their revision is above ``until``."""
         held = listing.held
         while held and (until is None or held[0].revision <= until):
             self._take(listing, held.popleft())
@@ -307,8 +309,7 @@ class KeyedHandle(WatchedHandle, Generic[V]):
     """A handle of a type whose events concern keys."""
 
     PARTITIONS: ClassVar[int | None] = None
-    """The partitions of a new primitive, unless the caller chooses: 0 for pinned, None for the usual
-    number."""
+    """The default number of partitions of a new primitive: 0 for pinned, None for ``PARTITIONS_DEFAULT``."""
 
     __slots__ = ()
 

@@ -11,7 +11,7 @@ Start with ``applier.py``, which applies committed entries and answers queries. 
 
 The state is in these packages:
 
-- ``rows/``: keys and tables of rows, which all the others use
+- ``rows/``: keys and tables of rows, which all the other packages use
 - ``clients/``: sessions, and what the group remembers for each
 - ``partitions/``: the primitives' partitions, from their creation to their deletion
 - ``effects/``, ``user_machines/``: the calls of users' state machines, and what happens if these fail

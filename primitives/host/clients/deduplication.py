@@ -6,7 +6,7 @@ A client that repeats a command gets the stored answer, so a command takes effec
 without a result are stored as one *run*.
 
 A flush writes one row with all short answers. A long answer or a deferred command has a row of its own, and a
-long answer leaves the memory once it is written.
+long answer is dropped from memory once it is written.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class DeduplicationTable:
 
     def __init__(self, rows: Rows, session: int, slot: int) -> None:
         self._rows: Final = rows
-        """The rows that :meth:`flush` has written."""
+        """The store's rows, from which this table reads back what :meth:`flush` has written."""
         self.session: Final = session
         self.slot: Final = slot
         self.last = 0
@@ -189,7 +189,7 @@ class DeduplicationTable:
             self._acknowledge_runs(floor, exceptions)
         stored = self._single
         if len(exceptions) > 8:
-            exceptions = frozenset(exceptions)  # for membership tests only
+            exceptions = frozenset(exceptions)  # A set makes the membership tests below faster.
         if self._below:
             for sequence in list(self._below):
                 if sequence <= floor and sequence not in exceptions:
@@ -274,7 +274,7 @@ class DeduplicationTable:
                 self._single[sequence] = _WRITTEN, target
         for sequence, target in self.pending.items():
             if sequence not in saved:
-                saved[sequence] = False  # Its answer will replace the row.
+                saved[sequence] = False  # The command's answer will replace this row later.
                 sink.put(prefix + U64.pack(sequence), _row(_PENDING, target, b""))
 
     def _own_prefix(self) -> bytes:
@@ -324,7 +324,7 @@ def _row(state: int, target: Target | None, answer: bytes) -> bytes:
 
 
 def decode_dedup(rows: Rows, session: int, slot: int) -> DeduplicationTable:
-    """Loads a deduplication table. It is empty if it has no row."""
+    """Loads a session's deduplication table for a slot. The table is empty if no row is stored for it."""
     dedup = DeduplicationTable(rows, session, slot)
     dedup.load_all()
     return dedup

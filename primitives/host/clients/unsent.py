@@ -2,7 +2,7 @@
 back.
 
 The rule: **while a call is marked, no leader has sent its reply.** Only a leader can know that, so it sets
-the mark by an UNSENT record (``shards/replica/group/undelivered.py``). From then on, the reply leaves only
+the mark by an UNSENT record (``shards/replica/group/undelivered.py``). From then on, the reply is sent only
 for a retry of the call. Each retry is logged, and removes the mark on every replica before it is answered.
 The one exception is a session whose end is proposed: a reply may still be sent, but its client ignores it.
 
@@ -29,7 +29,7 @@ from quorate.primitives.host.slots import Slots
 from quorate.primitives.wire.records import ANSWER_HEADER, U64, Unsent, encode_answer
 
 _KEY: Final = struct.Struct(">QQ")
-"""The session's number in the slot, and the call's sequence."""
+"""The key of a mark: the session's number in the slot, and the call's sequence number."""
 _MARKED: Final = b"\x01"
 _BYTES_A_ROW: Final = 4096
 """When a grant is taken back, this many of its bytes count as one row against the cleanup step's budget."""
@@ -60,12 +60,13 @@ class UnsentMarks:
         return self._table(dedup.slot).get(_KEY.pack(dedup.session, sequence)) is not None
 
     def has_any(self, dedup: DeduplicationTable) -> bool:
-        """Whether :meth:`has` holds for any call in that table."""
+        """Whether any call in this deduplication table is marked as having an unsent reply."""
         start = U64.pack(dedup.session)
         return next(self._table(dedup.slot).scan(start, after(start)), None) is not None
 
     def list_marked(self, dedup: DeduplicationTable) -> list[int]:
-        """Returns the sequence numbers in that table for which :meth:`has` holds."""
+        """Returns the sequence numbers of the calls in this deduplication table that are marked as having an
+        unsent reply."""
         start = U64.pack(dedup.session)
         return [_KEY.unpack(key)[1] for key, _ in self._table(dedup.slot).scan(start, after(start))]
 
@@ -82,7 +83,9 @@ class UnsentMarks:
         dedup = session.dedups[record.slot]
         for sequence in record.sequences:
             if sequence > dedup.last:
-                continue  # The log refused the call. Its next copy is no retry, and would leave the mark.
+                # The call was refused when it was applied. Its next copy will not count as a retry, so it
+                # would not remove the mark.
+                continue
             self._tables.begin()
             self._table(record.slot).put(_KEY.pack(record.number, sequence), _MARKED)
         return encode_answer(Code.OK, revision)
