@@ -1,1 +1,1 @@
-"""Clients that hold things while groups come and go."""
+"""Checks that clients keep their locks and other grants while Raft groups are added and removed."""

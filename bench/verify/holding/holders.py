@@ -1,4 +1,4 @@
-"""Clients on trio, on asyncio and in threads that hold things of every kind, and count in many names."""
+"""Clients on trio, on asyncio and in threads that hold grants of every kind and increment many counters."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ PAUSE_SECONDS: Final = 0.2
 """The longest pause between two calls of a client."""
 
 Script = Generator[Any, Any, None]
-"""Yields what a call of either kind of client returns, and is sent its result. A float is a pause."""
+"""A client's program, usable with both async and blocking clients. It yields the return value of each call,
+and is sent the call's result. Yielding a float requests a pause of that many seconds."""
 
 _TAKERS: Final[tuple[Callable[[Any, str], Any], ...]] = (
     lambda client, name: client.lock(name).acquire(),
@@ -36,7 +37,7 @@ _TAKERS: Final[tuple[Callable[[Any, str], Any], ...]] = (
 
 
 class Holders:
-    """``clients`` clients that together hold ``things`` things and use ``names`` counters."""
+    """Runs ``clients`` clients that together hold ``things`` grants and increment ``names`` counters."""
 
     def __init__(self, url: str, clients: int, things: int, names: int, session_timeout: float) -> None:
         self._session_timeout: Final = session_timeout
@@ -49,13 +50,14 @@ class Holders:
 
     @property
     def calls(self) -> int:
-        """The additions so far."""
+        """The number of increments so far."""
         return sum(map(sum, self._counts))
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Runs the clients during a block, which begins when they hold everything and have used every name.
-        Raises HistoryViolation or QuorateError if one has lost something."""
+        """Runs the clients during a ``with`` block. The block starts once they hold all their grants and have
+        used every counter. Raises HistoryViolation or QuorateError if a client has lost a grant or an
+        increment."""
         with ThreadPoolExecutor(len(self._counts)) as pool:
             self._runs.extend(pool.submit(self._run, number) for number in range(len(self._counts)))
             try:
@@ -68,7 +70,7 @@ class Holders:
         self.check()
 
     def check(self) -> None:
-        """Raises the error of a client that has ended with one."""
+        """Re-raises the error of any client that has failed."""
         for run in self._runs:
             if run.done():
                 run.result()

@@ -1,4 +1,4 @@
-"""The size of the journal under steady writes and slow dumps, beside the bound in
+"""Measures the size of the journal under steady writes and slow dumps, and compares it with the bound in
 ``docs/run/postgres.md``."""
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ MIB: Final = 1 << 20
 GROUPS: Final = 2
 SAMPLE_S: Final = 0.1
 GAP_S: Final = 2.0
-"""Between dumps that start often."""
+"""Seconds between consecutive dumps of a phase."""
 TURN_S: Final = 600.0
-"""A journal that does not turn for this time is stuck."""
+"""The timeout for one turn of the journal, that is, for writing a new complete copy of the store."""
 _SIZE: Final = f"""
 SELECT pg_total_relation_size('quorate.journal'), max(seq), max(base),
     sum(octet_length(body) + {RECORD_BYTES}) FILTER (WHERE seq > {{seq}})
@@ -44,7 +44,8 @@ class Dumps(NamedTuple):
 
     repeats: int
     turns: int
-    """Each dump keeps its snapshot while the journal turns so often."""
+    """The number of journal turns (new complete copies of the store) for which each dump keeps its snapshot
+    open."""
     jobs: int = 1
 
 
@@ -67,7 +68,7 @@ class Sample(NamedTuple):
     recent_bytes: int
     """See :func:`journal_bound`."""
     dumped_bytes: int
-    """The most that has entered the journal during a dump so far."""
+    """The most bytes written to the journal during any one dump so far."""
 
 
 class _Gauge:
@@ -81,7 +82,7 @@ class _Gauge:
         self._is_over: Final = threading.Event()
         self._ended: Future[None] = Future()
         self.turns = 0
-        """How often a new copy of the store has become whole."""
+        """The number of journal turns: how many new copies of the store have been completed."""
         self.entered_bytes = 0
         self._dumped_bytes = 0
         self._dump_began: int | None = None
@@ -104,7 +105,7 @@ class _Gauge:
 
     async def _run(self) -> None:
         from quorate.shards.storage.database.connection import (
-            DatabaseConnection,  # It needs the extra ``postgres``.
+            DatabaseConnection,  # Imported late, because it needs the ``postgres`` extra.
         )
 
         last_base, seq, store_bytes, growth = 1, 0, 0, Growth()
@@ -127,7 +128,8 @@ class _Gauge:
                     await trio.sleep(SAMPLE_S)
 
     def wait_for_turns(self, count: int) -> None:
-        """Raises RuntimeError."""
+        """Waits until the journal has completed ``count`` more copies of the store. Raises RuntimeError if
+        that stalls."""
         for turn in range(self.turns + 1, self.turns + count + 1):
             deadline = time.monotonic() + TURN_S
             while self.turns < turn:
@@ -139,7 +141,7 @@ class _Gauge:
                 time.sleep(SAMPLE_S)
 
     def take(self) -> Sample:
-        """The largest value of each field since the last call."""
+        """Returns the largest value of each field since the last call, and discards the samples."""
         samples, self._samples = self._samples, []
         return Sample(*map(max, zip(*samples, strict=True)))
 
@@ -158,7 +160,7 @@ class Peak(NamedTuple):
 
     @property
     def share(self) -> float:
-        """Of the bound."""
+        """The journal's peak size as a fraction of the bound."""
         return self.sample.size / self.bound
 
     def __str__(self) -> str:
@@ -179,7 +181,7 @@ def measure(
     value_bytes: int,
     bytes_a_second: float,
 ) -> list[Peak]:
-    """Begins phases in turn for ``seconds``, and each at least once. The journal has no dump between them.
+    """Cycles through the phases for ``seconds``, running each at least once. No dump runs between phases.
     Raises RuntimeError if a write is lost, or a dump fails or cannot be restored."""
     peaks: list[Peak] = []
     with ExitStack() as stack:
@@ -225,7 +227,8 @@ def measure(
 def _dump(
     server: Postgres, dumps: Dumps, writes: Writes, gauge: _Gauge
 ) -> Iterator[tuple[Path, dict[int, int]]]:
-    """Makes the dumps of a phase. Yields each, with the writes that it must have."""
+    """Makes the dumps of a phase. Yields the path of each dump, with the acknowledged writes that it must
+    contain."""
     for number in range(dumps.repeats):
         acknowledged = writes.acknowledged.copy()
         with gauge.counting_for_a_dump(), a_slow_dump(server, f"dump-{number}", dumps.jobs) as path:

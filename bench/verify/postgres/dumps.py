@@ -23,8 +23,8 @@ WHERE application_name = 'pg_dump' AND relname = 'journal'
 
 @contextmanager
 def a_slow_dump(server: Postgres, name: str, jobs: int) -> Iterator[Path]:
-    """A dump that stalls once it has locked the journal, and goes on when the block ends. Yields its
-    directory. Raises RuntimeError."""
+    """Runs a dump that stalls once it has locked the journal, and continues when the ``with`` block ends.
+    Yields its directory. Raises RuntimeError."""
     path = server.folder / name
     with ThreadPoolExecutor(1) as pool, closing(Relay(server.port)) as relay:
         options = "-Fd", "-Z0", "--no-sync", f"--jobs={jobs}", "-f", str(path), "-d", url_of(relay.port)
@@ -43,7 +43,7 @@ def a_slow_dump(server: Postgres, name: str, jobs: int) -> Iterator[Path]:
 def check_restore(
     dump: Path, acknowledged: Mapping[int, int], server: Postgres, port: int, folder: Path
 ) -> None:
-    """Restores a dump into a server of no other use, recovers it, and checks that a process at ``port`` has
+    """Restores a dump into a spare server, recovers it, and checks that a process at ``port`` has
     the writes that were acknowledged before the dump began. Deletes the dump. Raises RuntimeError."""
     server.sql(f"DROP DATABASE {OWNER} (FORCE); CREATE DATABASE {OWNER} OWNER {OWNER}", database="postgres")
     server.run("pg_restore", "--exit-on-error", "-d", server.url, str(dump))

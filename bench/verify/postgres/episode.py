@@ -1,8 +1,10 @@
-"""One episode: a new cluster on a new server, under load and faults. After each fault, work must go on.
+"""One episode: a new cluster on a new PostgreSQL server, under load and faults. The cluster must make
+progress after each fault.
 
 Three processes reach the server, each through a relay that can fail. Clients run all recorded workloads, and
-large writes make the journal turn. After each fault, writes must succeed, one process must serve, and the
-others must stand by. The server's other users (``neighbours.py``) must not be disturbed.
+large writes force the journal to write new copies of the store. After each fault, writes must succeed, one
+process must serve, and the others must stand by. The server's other users (``neighbours.py``) must not be
+disturbed.
 """
 
 from __future__ import annotations
@@ -28,12 +30,12 @@ from quorate.bench.verify.processes.runner import Clients, Outcome, judged, unde
 
 GROUPS: Final = 2
 CALM_S: Final = (1.0, 3.0)
-"""Before each fault."""
+"""The range of seconds to wait before each fault."""
 PAUSE_S: Final = 0.15
-"""Between the calls of a caller, on average."""
+"""The average seconds between a caller's calls."""
 STEADY: Final = 64, 128 << 10, 1 << 20
-"""Keys, bytes of a value, and bytes a second: writes beside the workloads, so that faults meet copies and
-turns of the journal."""
+"""The number of keys, bytes per value, and bytes per second of the background writes. They make faults
+coincide with the journal copying the store and deleting old records."""
 _WRITE_S: Final = 10.0
 
 
@@ -45,12 +47,12 @@ class Result(Outcome):
 
 
 def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, folder: Path) -> Result:
-    """Begins faults for ``seconds``, and each of the theme's at least once. Then it judges the histories.
-    They stay in ``folder``, with the logs."""
+    """Injects faults for ``seconds``, and each of the theme's faults at least once. Then checks the
+    histories, which stay in ``folder`` with the logs."""
     result = Result(0, seed, COUNT, list(workloads))
     with judged(result, folder), ExitStack() as stack:
         site = Site(stack, folder, "--groups", str(GROUPS), *theme.options, is_pooled=theme.is_pooled)
-        # A crash then loses each commit that does not override this.
+        # With this default, a crash loses commits unless Quorate turns ``synchronous_commit`` on itself.
         site.server.sql(f"ALTER ROLE {OWNER} SET synchronous_commit = off")
         for number in range(COUNT):
             site.start(number)
@@ -95,7 +97,8 @@ class _Episode:
             await trio.sleep(random.uniform(*CALM_S))
 
     async def _inject(self, fault: Fault, active: int, folder: Path) -> None:
-        if fault in OF_THE_SERVER:  # It would disturb the neighbours, through no fault of Quorate's.
+        # A server fault would disturb the database's other users, through no fault of Quorate's.
+        if fault in OF_THE_SERVER:
             orders = await trio.to_thread.run_sync(self._neighbours.finish)
             self._result.counts["orders of neighbours"] += orders
         else:

@@ -19,11 +19,13 @@ from quorate.bench.verify.postgres.site import QUICK, replica_of
 from quorate.router.blocking.client import connect
 
 OUTAGES_S: Final = (0.0, 4.0)
-"""The longer one makes the node stop, so its clients must connect again."""
+"""The simulated outages of the database. The longer outage makes the node stop, so its clients must
+reconnect."""
 
 
 def measure(trials: int, folder: Path) -> None:
-    """The primary's host falls silent. Raises RuntimeError."""
+    """Measures and prints how long a client waits after the primary's host stops responding. Raises
+    RuntimeError."""
     for outage_s, dies in product(OUTAGES_S, (False, True)):
         waits = sorted(_trial(outage_s, dies, folder) for _ in range(trials))
         who = "the active process dies, too" if dies else "the active process lives"

@@ -15,12 +15,12 @@ from quorate.router.blocking.client import connect
 
 TAKEOVER: Final = r"this process is active"
 REPAIR: Final = r"the database had lost (\d+) records"
-"""Patterns of the processes' logs."""
+"""``TAKEOVER`` and ``REPAIR`` are regular expressions for lines in the processes' logs."""
 
 
 def _until_takeover_or_not(site: Site, random: Random, active: int) -> None:
     """Usually waits until another process serves. Otherwise it returns at about the time of the takeover, so
-    that the two race."""
+    that healing the fault races with the takeover."""
     if random.randrange(3):
         site.processes.active(besides=active)
         time.sleep(random.uniform(0.0, 2.0))
@@ -69,15 +69,16 @@ def black_hole(site: Site, random: Random, active: int) -> None:
 
 
 def lost_answers(site: Site, random: Random, active: int) -> None:
-    """The database commits what the active process sends, but some answers are lost. The last one is lost in
-    silence, and the others with their connections."""
+    """Loses some of the database's responses, although it commits what the active process sends. Each loss
+    closes the connection, except the last, which leaves it open and silent."""
     relay = site.relays[active]
     for left in reversed(range(random.randint(3, 8))):
         time.sleep(random.uniform(0.05, 0.4))
         before = relay.lost_answers
 
         def has_lost_one(before: int = before, then_end: bool = bool(left)) -> bool:
-            relay.lose_answers(then_end=then_end)  # Again, since the process may have had no connection.
+            # Repeat this on each poll, since the process may have had no connection yet.
+            relay.lose_answers(then_end=then_end)
             return relay.lost_answers > before
 
         wait_until(has_lost_one, "an answer is lost")
@@ -141,7 +142,8 @@ def churn(site: Site, random: Random, active: int) -> None:
 
 
 Fault = Callable[[Site, Random, int], None]
-"""The number is that of the active process. Raises RuntimeError."""
+"""A function that injects and heals a fault. Its last argument is the number of the active process. Raises
+RuntimeError."""
 
 
 class Theme(NamedTuple):
@@ -149,12 +151,12 @@ class Theme(NamedTuple):
 
     faults: tuple[Fault, ...]
     options: tuple[str, ...] = ()
-    """For all processes."""
+    """Command-line options for all processes."""
     is_pooled: bool = False
 
 
 OF_THE_SERVER: Final = (crash, sync_failover, async_failover)
-"""These disturb the neighbours by themselves."""
+"""Faults of the PostgreSQL server, which unavoidably disturb its other users."""
 _OF_PROCESSES: Final = (kill, term, freeze, drop, black_hole, lost_answers)
 THEMES: Final = {
     "kill": Theme((kill,)),

@@ -14,28 +14,30 @@ from quorate.bench.verify.postgres.site import QUICK
 
 _PAUSE_S: Final = 0.05
 _ARCHIVED: Final = 20_000
-"""Rows whose dump is larger than a pipe."""
+"""The number of rows in the table ``archive``: enough that its dump overflows a pipe's buffer."""
 _TABLES: Final = f"""
 SET ROLE {OWNER};
 CREATE TABLE orders (number integer PRIMARY KEY);
 CREATE TABLE archive AS SELECT md5(number::text) FROM generate_series(1, {_ARCHIVED}) number;
 """
 _REPLICA: Final = {"hot_standby_feedback": "on", "max_standby_streaming_delay": "0"}
-"""Any conflict cancels the dump at once."""
+"""Replica settings with which any recovery conflict cancels the dump immediately."""
 
 
 class Neighbours:
-    """They run from :meth:`begin` to :meth:`finish`, which checks that nothing has disturbed them."""
+    """Other users of the database. They run from :meth:`begin` to :meth:`finish`, which checks that nothing
+    has disturbed them."""
 
     def __init__(self, port: int) -> None:
-        """``port``: the first of two for their servers."""
+        """Their two servers listen on ``port`` and ``port + 1``."""
         self._port: Final = port
         self._stack: Final = ExitStack()
         self._running: tuple[Postgres, Postgres, subprocess.Popen[bytes] | None, Future[int]] | None = None
         self._is_over: Final = threading.Event()
 
     def begin(self, primary: Postgres, *, dumps: bool = True) -> None:
-        """Starts them, unless they run. The primary needs ``wal_level=logical``. Raises RuntimeError."""
+        """Starts the other users, unless they are already running. The primary needs ``wal_level=logical``.
+        Raises RuntimeError."""
         if self._running is None:
             primary.sql(_TABLES)
             subscriber = self._subscribe(primary)
@@ -50,7 +52,7 @@ class Neighbours:
         subscriber.sql(primary.run("pg_dump", *primary.as_superuser, "--schema-only", OWNER))
         primary.sql("CREATE PUBLICATION everything FOR ALL TABLES")
         source = f"host=127.0.0.1 port={primary.port} user=postgres dbname={OWNER}"
-        # Without the first copy, which would only take time.
+        # Skip the initial data copy, which would only take time.
         subscriber.sql(
             f"CREATE SUBSCRIPTION everything CONNECTION '{source}' PUBLICATION everything "
             "WITH (copy_data = false)"
@@ -58,7 +60,8 @@ class Neighbours:
         return subscriber
 
     def _dump(self, primary: Postgres) -> subprocess.Popen[bytes]:
-        """Its output stays unread for now, so it takes as long as the dump of a large database."""
+        """Starts ``pg_dump`` on a new replica. Its output is not read yet, so it stays open like the dump of
+        a large database."""
         settings = {**primary.settings, **_REPLICA, "wal_receiver_status_interval": "1s"}
         replica = self._stack.enter_context(closing(Postgres(self._port + 1, settings, primary=primary)))
         written = primary.sql("SELECT pg_current_wal_lsn()")
@@ -82,7 +85,7 @@ class Neighbours:
 
     def _order(self, url: str) -> int:
         from quorate.shards.storage.database.connection import (
-            DatabaseConnection,  # It needs the extra ``postgres``.
+            DatabaseConnection,  # Imported late, because it needs the ``postgres`` extra.
         )
 
         count = 0
@@ -93,8 +96,8 @@ class Neighbours:
         return count
 
     def finish(self) -> int:
-        """Ends them if they run, and returns the number of the application's orders. Raises RuntimeError if
-        one was disturbed, and ``JournalError`` if an order has failed."""
+        """Stops the other users if they are running, and returns the number of orders that the application
+        inserted. Raises RuntimeError if a user was disturbed, and ``JournalError`` if an insert failed."""
         if self._running is None:
             return 0
         (primary, subscriber, dump, ordered), self._running = self._running, None
@@ -118,5 +121,5 @@ class Neighbours:
         return count
 
     def close(self) -> None:
-        """Ends them without a check."""
+        """Stops the other users without checking them."""
         self._stack.close()

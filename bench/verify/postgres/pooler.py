@@ -11,7 +11,8 @@ from quorate.bench.verify.postgres.server import OWNER, PASSWORD, Daemon, Postgr
 
 MISSING: Final = "pgbouncer is not installed: apt-get install pgbouncer"
 POOL: Final = 2
-"""Fewer connections to the server than there are processes, so each serves several of them in turn."""
+"""pgbouncer's pool size. It is below the number of processes, so that they share connections to the
+server."""
 
 
 def program() -> str | None:
@@ -20,11 +21,11 @@ def program() -> str | None:
 
 
 class Pooler:
-    """One pgbouncer before a server. It resets the session after each transaction, so nothing can rely on
-    the session's state."""
+    """A pgbouncer in front of a PostgreSQL server. It resets the session after each transaction, so nothing
+    can rely on the session's state."""
 
     def __init__(self, server: Postgres, port: int) -> None:
-        """Starts it, with its files in the server's folder. Raises RuntimeError."""
+        """Starts pgbouncer, with its files in the server's folder. Raises RuntimeError."""
         self.port: Final = port
         self._folder: Final = server.folder
         self._daemon: Daemon | None = None
@@ -39,7 +40,7 @@ class Pooler:
         self.start()
 
     def start(self) -> None:
-        """Starts it, and waits until it listens. Raises RuntimeError."""
+        """Starts pgbouncer, and waits until it listens. Raises RuntimeError."""
         found = program()
         if found is None:
             raise RuntimeError(MISSING)
@@ -51,7 +52,7 @@ class Pooler:
             raise
 
     def close(self) -> None:
-        """Kills it. :meth:`start` starts it again."""
+        """Kills pgbouncer. :meth:`start` starts it again."""
         if self._daemon is not None:
             self._daemon.end(signal.SIGKILL)
             self._daemon = None

@@ -18,7 +18,7 @@ class Processes:
     """The processes of one cluster. Process ``n`` listens at ``port + n``."""
 
     def __init__(self, database: str, folder: Path, port: int, *options: str, count: int = 3) -> None:
-        """``folder`` gets their logs. ``options`` are for all of them."""
+        """The processes write their logs to ``folder``. All of them get the command-line ``options``."""
         self.database: Final = database
         self.folder: Final = folder
         self.addresses: Final = [f"127.0.0.1:{port + number}" for number in range(count)]
@@ -27,7 +27,7 @@ class Processes:
 
     @property
     def url(self) -> str:
-        """For clients."""
+        """The URL with which clients connect to the cluster."""
         return f"quorate://{','.join(self.addresses)}"
 
     def launch(
@@ -55,12 +55,12 @@ class Processes:
         return process
 
     def cache(self, number: int) -> tuple[str, str]:
-        """The option with which a process keeps its cache between starts."""
+        """Returns the command-line option with which a process keeps its cache between starts."""
         return "--data", str(self.folder / f"cache-{number}")
 
     def active(self, *, besides: int | None = None) -> int:
-        """Waits until a process other than ``besides`` has last said that it serves, and returns it. Raises
-        RuntimeError."""
+        """Waits until the last output line of a process other than ``besides`` says that it is serving, and
+        returns its number. Raises RuntimeError."""
         deadline = time.monotonic() + START_SECONDS
         while time.monotonic() < deadline:
             for number in self.running:
@@ -74,7 +74,7 @@ class Processes:
         return {number: process.last_words() for number, process in self.running.items()}
 
     def end(self, number: int, how: signal.Signals = signal.SIGTERM) -> int:
-        """Ends a process, also a frozen one, and returns its exit code."""
+        """Stops a process, even a frozen one, and returns its exit code."""
         process = self.running.pop(number)
         if how != signal.SIGKILL:
             process.process.send_signal(signal.SIGCONT)

@@ -23,12 +23,12 @@ class _Link:
 
     def end(self) -> None:
         for one in (self.near, self.far):
-            with suppress(OSError):  # It has ended already.
+            with suppress(OSError):  # The socket is already closed.
                 one.shutdown(socket.SHUT_RDWR)
 
 
 class Relay:
-    """Passes connections on to another port of loopback, on threads of its own."""
+    """Forwards connections to another loopback port, using its own threads."""
 
     def __init__(self, target: int) -> None:
         self.target = target
@@ -45,26 +45,26 @@ class Relay:
         self._accepting.start()
 
     def drop(self) -> None:
-        """Ends all connections, and each new one at once."""
+        """Closes all connections, and closes new ones immediately until :meth:`heal`."""
         with self._lock:
             self._refuses = True
             for link in self._links:
                 link.end()
 
     def hold(self) -> None:
-        """Passes nothing on, not even the end of a connection. As with TCP, it arrives after :meth:`heal`,
-        however long ago its sender gave up."""
+        """Stops forwarding data and even connection closes. As with TCP, everything arrives after
+        :meth:`heal`, however long ago its sender gave up."""
         self._flows.clear()
 
     def lose_answers(self, *, then_end: bool) -> None:
-        """The present connections pass requests on, but never again an answer. ``then_end``: each ends when
-        it has lost one. New connections work."""
+        """Makes the current connections forward requests but drop all responses. With ``then_end``, each
+        connection closes after its first dropped response. New connections work normally."""
         with self._lock:
             for link in self._links:
                 link.ends_at_a_loss, link.loses_answers = then_end, True
 
     def heal(self) -> None:
-        """Ends :meth:`drop` and :meth:`hold`."""
+        """Undoes :meth:`drop` and :meth:`hold`."""
         self._refuses = False
         self._flows.set()
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 from quorate.bench.harness.launcher import Child, run
 
 VARIABLE: Final = "QUORATE_POSTGRES_BIN"
-"""Names the folder with the programs of the PostgreSQL to use."""
+"""The environment variable that names the folder with PostgreSQL's programs."""
 MISSING: Final = f"no PostgreSQL server is installed: apt-get install postgresql, or set {VARIABLE}"
 OWNER: Final = "app"
 """An ordinary role, which owns the database of the same name."""
@@ -23,7 +23,7 @@ PASSWORD: Final = "pa55-of-the-app"
 
 
 def programs() -> Path | None:
-    """The folder with ``initdb`` and its relatives; None if there is none."""
+    """Returns the folder with ``initdb`` and the other PostgreSQL programs, or None if there is none."""
     if chosen := os.environ.get(VARIABLE):
         return Path(chosen)
     debian = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: float(path.parts[-3]))
@@ -40,8 +40,8 @@ def unprivileged() -> dict[str, Any]:
 
 
 class Daemon(Child):
-    """A server that runs unprivileged. A shell stops it and deletes its folder if this process exits first,
-    even by SIGKILL: the shell then sees the end of its input."""
+    """A server that runs unprivileged. If this process exits first, even by SIGKILL, a watcher shell sees the
+    end of its input, stops the server and deletes its folder."""
 
     def __init__(self, command: Sequence[str], log: Path) -> None:
         super().__init__(command, log, cwd=log.parent, env=without_variables(), **unprivileged())
@@ -54,7 +54,8 @@ class Daemon(Child):
         )
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """Kills the shell before it closes the shell's input, so that the folder stays."""
+        """Stops the server, but keeps its folder: the watcher shell is killed before its input closes, so it
+        does not clean up."""
         self._watcher.kill()
         self._watcher.communicate()
         return super().end(number)
@@ -109,12 +110,12 @@ class Postgres:
 
     @property
     def url(self) -> str:
-        """Of the owner's database."""
+        """The URL of the database that the role ``OWNER`` owns."""
         return url_of(self.port)
 
     @property
     def as_superuser(self) -> Sequence[str]:
-        """Options for PostgreSQL's programs."""
+        """Command-line options that connect PostgreSQL's programs to this server as the superuser."""
         return "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres"
 
     def run(self, program: str, *arguments: str, stdin: str = "") -> str:
@@ -152,7 +153,7 @@ class Postgres:
         return subprocess.run(ready, check=False, env=without_variables()).returncode == 0
 
     def said(self) -> str:
-        """The server's log."""
+        """Reads and returns the server's log."""
         return self.log.read_text(errors="replace")
 
     def stop(self, number: signal.Signals = signal.SIGINT) -> None:

@@ -18,9 +18,10 @@ from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import Postgres, url_of
 
 COUNT: Final = 3
-"""Processes of a site."""
+"""The number of Quorate processes in a site."""
 QUICK: Final = {"fsync": "off", "shared_buffers": "32MB"}
-"""Settings of a server. Its crash leaves the system's cache whole, so it need not wait for the disk."""
+"""Fast settings for a test server. A PostgreSQL crash leaves the page cache intact, so the server needs no
+fsync."""
 
 
 def replica_of(primary: Postgres, port: int, link: Relay, *, is_synchronous: bool) -> Postgres:
@@ -43,11 +44,12 @@ def replica_of(primary: Postgres, port: int, link: Relay, *, is_synchronous: boo
 
 
 class Site:
-    """The target of faults. A process finds the present primary at its relay, as at a floating address."""
+    """A PostgreSQL server and the Quorate processes on it, into which faults are injected. Each process
+    reaches the current primary through its own relay, which acts as a floating address."""
 
     def __init__(self, stack: ExitStack, folder: Path, *options: str, is_pooled: bool = False) -> None:
-        """Starts everything, and ``stack`` ends it. ``folder`` gets the logs and caches. ``options`` are for
-        all processes. Raises RuntimeError."""
+        """Starts the server and the relays, and registers their cleanup with ``stack``. Logs and caches go to
+        ``folder``. All processes get the command-line ``options``. Raises RuntimeError."""
         self._stack: Final = stack
         self._folder: Final = folder
         port = stack.enter_context(reserved_ports())
@@ -56,14 +58,14 @@ class Site:
         stack.callback(self._keep_log)
         self._spare_port = port + COUNT + 1
         self.free_port: Final = port + COUNT + 3
-        """The first of two."""
+        """The first of two consecutive ports that the site leaves free."""
         self.pooler: Final = Pooler(self.server, port + COUNT + 2) if is_pooled else None
         if self.pooler is not None:
             stack.callback(self.pooler.close)
         target = (self.pooler or self.server).port
         self.relays: Final = [stack.enter_context(closing(Relay(target))) for _ in range(COUNT)]
         self.replication: Final = stack.enter_context(closing(Relay(self.server.port)))
-        """Between the primary and its replica."""
+        """The relay between the primary and its replica."""
         self.processes: Final = Processes(self.server.url, folder, port, *options, count=COUNT)
         stack.callback(self.processes.stop)
 
@@ -74,7 +76,8 @@ class Site:
         )
 
     def settle(self) -> int:
-        """Waits until one process serves and all others stand by, and returns it. Raises RuntimeError."""
+        """Waits until one process serves and all others stand by, and returns the serving process's number.
+        Raises RuntimeError."""
         roles: list[str] = []
 
         def is_settled() -> bool:
@@ -89,12 +92,12 @@ class Site:
         return roles.index("ready")
 
     def logged(self, pattern: str) -> list[str]:
-        """The matches of a regular expression in the logs of all starts."""
+        """Returns the matches of a regular expression in the logs of all processes, across restarts."""
         logs = sorted(self._folder.glob("p?.log"))
         return [found for log in logs for found in re.findall(pattern, log.read_text(errors="replace"))]
 
     def add_replica(self, *, is_synchronous: bool) -> Postgres:
-        """Starts a replica of the present primary. Raises RuntimeError."""
+        """Starts a replica of the current primary. Raises RuntimeError."""
         replica = replica_of(self.server, self._spare_port, self.replication, is_synchronous=is_synchronous)
         self._stack.callback(replica.close)
         self._stack.callback(self._keep_log)

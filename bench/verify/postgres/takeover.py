@@ -21,15 +21,16 @@ from quorate.router.client.client import connect
 
 TARGETS_S: Final = {signal.SIGKILL: 3.0, signal.SIGTERM: 1.0}
 CALM_S: Final = (1.0, 2.0)
-"""Before each signal."""
+"""The range of seconds to wait before each signal."""
 PAUSE_S: Final = 0.005
-"""Between the holder's calls."""
+"""Seconds between the lock holder's calls."""
 
 
 def measure(trials: int, callers: int, folder: Path) -> None:
-    """Reports the waits, without load and beside ``callers`` that write without a pause. Raises RuntimeError
-    if the holder loses its lock or an addition."""
-    from quorate.bench.harness.background import BackgroundWriters  # It needs the extra ``bench``.
+    """Prints the waits, first without load and then while ``callers`` other callers write continuously.
+    Raises RuntimeError if the holder loses its lock or an increment."""
+    # Imported late: it needs the ``bench`` extra.
+    from quorate.bench.harness.background import BackgroundWriters
 
     with ExitStack() as stack:
         port = stack.enter_context(reserved_ports())

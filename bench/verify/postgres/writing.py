@@ -1,4 +1,5 @@
-"""Steady writes of large values, which make the journal turn. Each checks the write before it."""
+"""Steady writes of large values, which force the journal to write new copies of the store. Each write first
+checks that the previous write to its key was not lost."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ _READ_S: Final = 120.0
 
 
 class Writes:
-    """Overwrites the entries of a map in a circle."""
+    """A background load that overwrites the entries of a map in round-robin order."""
 
     def __init__(self, url: str, keys: int, value_bytes: int, bytes_a_second: float) -> None:
         self._url: Final = url
@@ -39,7 +40,7 @@ class Writes:
 
     @contextmanager
     def running(self) -> Iterator[Writes]:
-        """Writes on another thread. Raises what :meth:`check` does."""
+        """Writes on another thread during a ``with`` block. Raises the same errors as :meth:`check`."""
         with ThreadPoolExecutor(1) as pool:
             self._ended = pool.submit(trio.run, self._run)
             try:
@@ -49,7 +50,8 @@ class Writes:
         self.check()
 
     def check(self) -> None:
-        """Raises RuntimeError if an acknowledged write was lost, and an error that calls must not have."""
+        """Re-raises the writer's error: RuntimeError if an acknowledged write was lost, or the non-retryable
+        error of a call."""
         if self._ended.done():
             self._ended.result()
 

@@ -1,4 +1,4 @@
-"""One episode: a new cluster under load and faults. After healing, work must go on."""
+"""One episode: a new cluster under load and faults. After healing, the cluster must make progress."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ equal."""
 
 HASHES_SECONDS: Final = 25.0
 EPISODE_SECONDS: Final = 900.0
-"""An episode that takes longer hangs."""
+"""The timeout of an episode. An episode that takes longer counts as hung."""
 
 
 @dataclass(frozen=True)
@@ -65,7 +65,7 @@ class Episode:
         self._random: Final = Random(plan.seed)
 
     async def run(self) -> None:
-        """Injects the faults, heals everything, and checks that work goes on. Raises
+        """Injects the faults, heals everything, and checks that the cluster makes progress. Raises
         :class:`ClusterFailed`."""
         await trio.sleep(WARM_SECONDS)
         async with trio.open_nursery() as nursery:
@@ -77,8 +77,8 @@ class Episode:
             nursery.cancel_scope.cancel()
         await self._heal()
         self._outcome.healed = time.monotonic()
-        # A damaged node is lost for good, but may notice that only when asked for hashes. Then this question
-        # and the next one wait for it.
+        # A node with damaged data is permanently lost, but may notice the damage only when asked for hashes.
+        # That request and the next one then wait for the node, so allow extra time.
         may_lose = any(kind.IS_LAST for kind in self._plan.faults)
         seconds = PROGRESS_SECONDS + (2 * HASHES_SECONDS if may_lose else 0.0)
         with trio.move_on_after(seconds) as scope:
@@ -125,7 +125,7 @@ class Episode:
                 continue
             self._outcome.notes.append(said)
             if STORE_FAILED not in said:
-                # It found damaged data while it ran, and would find it again after a restart.
+                # The node found damaged data while running, and would find it again after a restart.
                 self._cluster.lost.add(name)
         nodes = self._cluster.nodes.values()
         await self._cluster.start_all(
@@ -151,7 +151,7 @@ class Episode:
             await trio.sleep(0.2)
 
     def _wanting(self, answer: dict[str, Any]) -> list[str]:
-        """The reasons why the cluster is not healed yet. Nodes that are lost for good do not count."""
+        """Returns the reasons why the cluster has not healed yet. Ignores nodes that are permanently lost."""
         lost = self._cluster.lost
         missing = [[group, node] for group, node in answer.get("missing", []) if node not in lost]
         away = [name for name in answer.get("away", []) if name not in lost]

@@ -21,7 +21,7 @@ ASK_SECONDS: Final = 2.0
 
 @dataclass
 class Surroundings:
-    """The cluster and its surroundings, as faults act on them."""
+    """The context that faults act on: the cluster, its clients and its disks."""
 
     cluster: Cluster
     clients: Clients
@@ -29,23 +29,24 @@ class Surroundings:
     nursery: trio.Nursery
     """Runs tasks for the duration of a fault."""
     disks: dict[str, Disk] = field(default_factory=dict)
-    """The special disks of the nodes; empty: the host's own disk."""
+    """The fault-injecting disk of each node; empty if the nodes use the host's own disk."""
     notes: list[str] = field(default_factory=list)
     """Observations for the report."""
 
     async def leading(self) -> str:
-        """The node that leads most groups; any node if the clients cannot tell."""
+        """Returns the node that leads the most groups, or a random node if the clients cannot find any
+        leader."""
         answer = await self.clients.ask("leaders", ASK_SECONDS)
         led = Counter(node for node in answer.get("leaders", {}).values() if node is not None)
         names = [name for name, _ in led.most_common() if name in self.cluster.names]
         return names[0] if names else self.random.choice(self.cluster.names)
 
     async def one(self) -> str:
-        """A node: the one that leads most groups, or any."""
+        """Picks a node: with equal probability, the node that leads the most groups or a random node."""
         return await self.leading() if self.random.randrange(2) else self.random.choice(self.cluster.names)
 
     def minority(self) -> list[str]:
-        """Some nodes, at most as many as the cluster can do without."""
+        """Returns a random set of nodes, as large as possible without costing the cluster its quorum."""
         names = self.cluster.names
         return self.random.sample(names, (len(names) - 1) // 2)
 
@@ -55,15 +56,15 @@ class Fault(ABC):
 
     NAME: ClassVar[str]
     SECONDS: ClassVar[tuple[float, float]] = (3.0, 10.0)
-    """Its shortest and longest duration."""
+    """The shortest and the longest duration of the fault."""
     STORE: ClassVar[str | None] = None
     """The file system that the nodes' data must be on; None: any."""
     IS_LAST: ClassVar[bool] = False
-    """Whether no other fault can follow it in an episode."""
+    """Whether this fault must be the last one of its episode."""
     OVERHEAD_SECONDS: ClassVar[float] = 0.0
-    """The approximate time to begin and end it."""
+    """The approximate time that beginning and ending the fault takes."""
     TOUCHES: ClassVar[str] = "network"
-    """The part that it acts on. Simultaneous faults must act on different parts."""
+    """The part of the system that the fault acts on. Simultaneous faults must act on different parts."""
 
     def __init__(self, surroundings: Surroundings) -> None:
         self.surroundings: Final = surroundings
@@ -195,7 +196,7 @@ class Restart(Fault):
         return "each node in turn"
 
     async def end(self) -> None:
-        """Nothing: each node was restarted at once."""
+        """Does nothing, because ``begin`` has already restarted each node."""
 
 
 @fault

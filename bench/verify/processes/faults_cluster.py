@@ -19,7 +19,7 @@ class _Change(Fault):
 
 @fault
 class Join(_Change):
-    """A new node joins the cluster, takes its share, and leaves again."""
+    """A new node joins the cluster, receives its share of the replicas, and leaves again."""
 
     NAME = "join"
 
@@ -39,7 +39,7 @@ class Replace(_Change):
 
     NAME = "replace"
     TOUCHES = "nodes"
-    """Another fault must not restart the node meanwhile."""
+    """Counts as a node fault, so that no other fault restarts the node during the replacement."""
 
     async def begin(self) -> str:
         name = await self.surroundings.one()
@@ -47,7 +47,7 @@ class Replace(_Change):
         return name
 
     async def end(self) -> None:
-        """Waits until nothing of the lost node is left, so that the next loss does not cost a quorum."""
+        """Waits until the lost node has no replicas left, so that the next loss does not cost a quorum."""
         await self.cluster.settle()
 
 
@@ -83,4 +83,4 @@ class Slots(_Change):
         return ", ".join(moved)
 
     async def end(self) -> None:
-        """Nothing: the slots stay where they are."""
+        """Does nothing: the slots stay where they were moved."""

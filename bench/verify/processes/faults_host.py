@@ -18,7 +18,7 @@ from quorate.bench.verify.processes.stores import SLOW, SMALL
 
 QUEUE: Final = 1
 END_SECONDS: Final = 10.0
-"""The time within which a node must end after a fatal fault."""
+"""The time within which a node must exit after a fatal fault."""
 DAY: Final = 86_400
 
 
@@ -88,16 +88,16 @@ class Clocks(Fault):
         return ", ".join(offsets)
 
     async def end(self) -> None:
-        """Nothing: clocks stay as they are."""
+        """Does nothing: the clocks stay ahead."""
 
 
 class _Failing(Fault):
-    """Faults of disks that must end a node."""
+    """The base class of disk faults that must make a node exit."""
 
     TOUCHES = "nodes"
 
     async def choose(self) -> list[str]:
-        """Chooses one node, a minority, or sometimes all. These may end from now on."""
+        """Chooses one node, a minority, or sometimes all nodes, and marks them as allowed to exit."""
         around = self.surroundings
         chosen = self.random.choice(([await around.one()], around.minority(), self.cluster.names))
         for name in chosen:
@@ -106,7 +106,8 @@ class _Failing(Fault):
         return chosen
 
     async def recover(self) -> int:
-        """Restarts the nodes that ended, and notes their last words. Returns their number."""
+        """Restarts the chosen nodes that have exited, and notes their last log lines. Returns how many had
+        exited."""
         ended = []
         for name in self.chosen:
             said = await self.cluster.clear_away(name)
@@ -136,7 +137,7 @@ class DiskFull(_Failing):
     async def end(self) -> None:
         for name in self.chosen:
             self.surroundings.disks[name].free()
-        # A node whose write failed at the last moment is about to end.
+        # Give a node whose write failed at the last moment time to exit.
         await trio.sleep(1.0)
         if not await self.recover():
             self.surroundings.notes.append(f"{self.NAME}: {', '.join(self.chosen)} went on")
@@ -166,7 +167,8 @@ class SlowSync(Fault):
 
 @fault
 class FailingSync(_Failing):
-    """Makes syncs of nodes fail. Such a node must end, since its later acknowledgements would not be safe."""
+    """Makes syncs of nodes fail. Such a node must exit, since its later acknowledgements would not be
+    safe."""
 
     NAME = "failing-sync"
     STORE = SLOW
@@ -217,7 +219,8 @@ class Damage(Fault):
         return f"{self._name}: bit of byte {bit} in {path.name}"
 
     async def end(self) -> None:
-        """Restarts the node. It may notice the damage only later."""
+        """Waits for the restarted node, which must either serve or exit and report the damage. It may also
+        notice the damage only later."""
         try:
             await self.cluster.wait_until_ready(self._name)
         except ClusterFailed:
@@ -232,7 +235,7 @@ class Damage(Fault):
             self.surroundings.notes.append(f"damage: {self._name} serves")
 
     def _chosen(self) -> Path:
-        """The file to damage: a log, or a table if there is one."""
+        """Chooses the file to damage: a random non-empty RocksDB log or table file."""
         directory = self.cluster.nodes[self._name].data / "rocks"
         kinds = [
             sorted(path for path in directory.glob(f"*{suffix}") if path.stat().st_size)

@@ -12,12 +12,12 @@ from quorate.bench.verify.processes.faults import Fault, Surroundings, fault, re
 from quorate.bench.verify.processes.network import CLIENTS, Rule
 
 Pairs = list[tuple[str, str]]
-"""Senders and receivers."""
+"""(sender, receiver) pairs of network members."""
 KILOBITS: Final = 256
 
 
 class _Partition(Fault):
-    """Cuts some directions between members."""
+    """The base class of faults that drop traffic between members of the network."""
 
     def __init__(self, surroundings: Surroundings) -> None:
         super().__init__(surroundings)
@@ -38,7 +38,8 @@ class _Partition(Fault):
 
 
 def between(some: Iterable[str], others: Iterable[str]) -> Pairs:
-    """Both directions between each of some nodes and each of the others."""
+    """Returns the (sender, receiver) pairs, in both directions, between each node of ``some`` and each node
+    of ``others``."""
     others = list(others)
     return [pair for one in some for other in others for pair in ((one, other), (other, one))]
 
@@ -64,7 +65,8 @@ class Halves(_Partition):
 
 @fault
 class MajorityRing(_Partition):
-    """Lets each node reach a majority, its neighbours on a ring, and no two nodes the same one."""
+    """Arranges the nodes in a ring where each reaches only its neighbours. Each node then sees a majority,
+    but no two see the same majority."""
 
     NAME = "majority-ring"
 
@@ -130,7 +132,8 @@ class _Repeated(_Partition):
         self._scope = trio.CancelScope()
 
     def repeat(self, shortest: float, longest: float) -> None:
-        """Repeats :meth:`once`."""
+        """Starts calling :meth:`once` repeatedly, with random pauses between ``shortest`` and ``longest``
+        seconds."""
         pause = partial(self.random.uniform, shortest, longest)
         self.surroundings.nursery.start_soon(repeatedly, self.once, pause, self._scope)
 

@@ -52,7 +52,8 @@ def _judged(path: Path) -> dict[str, Any]:
 
 
 def verdict_of(path: Path) -> dict[str, Any]:
-    """The verdict on one file. Unless it is valid, a page beside the file shows why."""
+    """Checks one history file and returns the verdict. If it is not valid, writes an HTML page next to the
+    file that shows why."""
     with path.open("rb") as file:
         history = parse(file)
     answer = {"calls": len(history.calls), "unknown": sum(call.is_unknown for call in history.calls)}

@@ -1,6 +1,6 @@
 """Network namespaces on one bridge: one for each node, and one for the clients.
 
-Needs root. The namespaces are removed at the end; those of a killed run by the next one.
+Needs root. A run removes its namespaces at the end. If it is killed, the next run removes them.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final
 from quorate.bench.harness.launcher import run
 
 CLIENTS: Final = "clients"
-"""The member with the clients."""
+"""The name of the network member in which the clients run."""
 _TOOLS: Final = ("ip", "nsenter", "iptables", "tc", "ss")
 _PREFIX: Final = "quorate-"
 _NAMESPACES: Final = Path("/run/netns")
@@ -58,7 +58,7 @@ def _ip(*arguments: str) -> None:
 
 
 class Rule:
-    """A rule of a member's input filter, until it is lifted."""
+    """An iptables rule in a member's INPUT chain, which applies until :meth:`lift`."""
 
     def __init__(self, network: Network, member: str, words: Sequence[str]) -> None:
         self._network = network
@@ -157,7 +157,7 @@ class Network:
         )
 
     def widen(self, member: str) -> None:
-        """Removes the limit."""
+        """Removes the rate limit that :meth:`narrow` has set."""
         self.inside(member, "tc", "qdisc", "del", "dev", "eth0", "root")
 
     def reset(self, member: str) -> None:

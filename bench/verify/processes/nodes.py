@@ -33,30 +33,30 @@ STORE_FAILED: Final = "quorate: the store failed"
 
 
 class ClusterFailed(RuntimeError):
-    """The cluster failed: a node does not serve, ends by itself, or forgets data."""
+    """The cluster failed: a node does not serve, exits unexpectedly, or loses data."""
 
 
 @dataclass
 class Node:
-    """A node, with its present process."""
+    """A node, with its current process."""
 
     name: str
     data: Path
     log: Path
-    """The standard error of all its processes."""
+    """The file that collects the standard error of all the node's processes."""
     process: trio.Process | None = None
     is_stopped: bool = False
-    """Whether SIGSTOP has frozen it."""
+    """Whether SIGSTOP has frozen the node."""
     prefix: Sequence[str] = ()
-    """A command that runs the node's command line."""
+    """A wrapper command, such as ``unshare``, that is put before the node's command line."""
     may_end: bool = False
-    """Whether a fault has happened that must end a node."""
+    """Whether the node is allowed to exit, because a fatal fault was injected."""
     joins: bool = False
-    """Whether it has joined the cluster, instead of being an initial member."""
+    """Whether the node joined the running cluster, instead of being an initial member."""
 
     @property
     def is_up(self) -> bool:
-        """Whether its process runs."""
+        """Whether the node's process is running and not frozen."""
         return self.process is not None and self.process.returncode is None and not self.is_stopped
 
 
@@ -71,7 +71,7 @@ class Cluster:
         self.lost: Final[set[str]] = set()
         """Nodes that will never serve again."""
         self.changing: Final[set[str]] = set()
-        """Nodes that are just joining or leaving. Faults leave them alone."""
+        """Nodes that are currently joining or leaving. Faults do not target them."""
         self._initial_members: Final = tuple(names)
 
     def _node(self, name: str) -> Node:
@@ -125,7 +125,8 @@ class Cluster:
             while not said.startswith(b"ready: "):
                 data = await process.stdout.receive_some()
                 if not data:
-                    await process.wait()  # It may still be ending, which `clear_away` would take for running.
+                    # Wait for the exit, or ``clear_away`` could mistake the node for a running one.
+                    await process.wait()
                     raise ClusterFailed(f"{name} ended instead of serving: {self._last_words(name)}")
                 said += data
         if not said.startswith(b"ready: "):
@@ -181,8 +182,8 @@ class Cluster:
         raise ClusterFailed(f"a lost node still has replicas: {nodes}")
 
     async def command(self, *words: str) -> bytes:
-        """Runs a command of ``quorate`` where the clients are, again until it succeeds, and returns its
-        output. It is done, too, if there is nothing left to change."""
+        """Runs a ``quorate`` command in the clients' namespace, retries until it succeeds, and returns its
+        output. The exit code for "not found" counts as success, since nothing is left to change."""
         said = b""
         with trio.move_on_after(COMMAND_SECONDS):
             while True:
@@ -211,7 +212,7 @@ class Cluster:
                 node.is_stopped = number == signal.SIGSTOP
 
     def check(self) -> None:
-        """Raises :class:`ClusterFailed` if a node ended by itself without a reason."""
+        """Raises :class:`ClusterFailed` if a node has exited although no fatal fault was injected."""
         for name in self.names:
             node = self.nodes[name]
             if node.process is not None and node.process.poll() is not None and not node.may_end:
@@ -219,7 +220,8 @@ class Cluster:
                 raise ClusterFailed(f"{name} exited unexpectedly with code {code}: {self._last_words(name)}")
 
     async def kill(self, names: Sequence[str]) -> None:
-        """Kills nodes by SIGKILL, all before it waits for any. Raises what :meth:`check` does."""
+        """Sends SIGKILL to all these nodes, and then waits for them to exit. Raises the same errors as
+        :meth:`check`."""
         self.check()
         await self._kill(names)
 
@@ -249,8 +251,8 @@ class Cluster:
         return code
 
     async def clear_away(self, name: str) -> str | None:
-        """The last words of a node that ended by itself, which can then be restarted; None if it has not
-        ended."""
+        """If the node has exited by itself, reaps it so that it can be restarted, and returns a message with
+        its exit code and last log line. Otherwise returns None."""
         node = self.nodes[name]
         if node.process is None or node.process.poll() is None:
             return None

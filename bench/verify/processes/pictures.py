@@ -50,14 +50,15 @@ class Gap:
     whose: str
     """The workload, or :data:`quorate.bench.verify.processes.recorder.ALL`."""
     at: float
-    """Seconds from the episode's beginning."""
+    """The start of the gap, in seconds since the episode began."""
     seconds: float
     faults: list[InjectedFault]
     """Faults during the gap, or up to a second before it."""
 
 
 def gaps_of(outcome: Outcome) -> list[Gap]:
-    """The gaps of an episode. Those after its healing and first progress do not count: the load ends then."""
+    """Returns the gaps of an episode. Ignores gaps after the cluster has healed and made progress, because
+    the load stops then."""
     found = []
     over = outcome.healed + (outcome.progress_seconds or 0.0) if outcome.healed else float("inf")
     for sample in outcome.samples:
@@ -83,7 +84,7 @@ def _band(one: InjectedFault, x: float, width: float, y: float, height: float, *
 
 
 def overview(outcomes: Sequence[Outcome]) -> str:
-    """The whole run: writes a second, and all faults."""
+    """Draws the whole run as SVG: writes per second, and all faults."""
     if not outcomes:
         return ""
     begin, end = outcomes[0].begin, max(outcome.end for outcome in outcomes)
@@ -126,7 +127,7 @@ def _step(length: float) -> float:
 
 
 def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
-    """One episode: its curves, its faults in lanes, its gaps."""
+    """Draws one episode as SVG: its read and write rates, its faults in lanes, and its gaps."""
     length = max(outcome.end - outcome.begin, 1.0)
     scale = (WIDTH - LEFT) / length
     lanes = _lanes(outcome.faults)
@@ -176,7 +177,7 @@ def _lanes(faults: Sequence[InjectedFault]) -> list[int]:
 
 
 def _bins(outcome: Outcome, what: str, seconds: float) -> list[tuple[float, float]]:
-    """Calls a second, by time since the episode's beginning."""
+    """Returns (seconds since the episode began, calls per second) for each time bin of length ``seconds``."""
     if not outcome.samples:
         return []
     first = outcome.samples[0]["at"] - outcome.begin

@@ -1,4 +1,5 @@
-"""Deals faults to episodes: all in turn, in an order that the seed decides."""
+"""Assigns faults to episodes, like cards from a deck that the seed shuffles, so that every fault gets its
+turn."""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ __all__ = ["faults_cluster", "faults_host", "faults_network"]  # Importing them 
 LOADED: Final = tuple(REGISTRY)
 """The names of all faults."""
 SECONDS: Final = (60.0, 110.0)
-"""The shortest and longest load of an episode."""
+"""The shortest and longest duration of an episode's load."""
 
 
 def possible() -> list[str]:
@@ -32,7 +33,8 @@ def plans(
     workloads: Sequence[str],
     length: tuple[float, float] = SECONDS,
 ) -> Iterator[Plan]:
-    """Plans episodes without end, with a load of ``length`` seconds each."""
+    """Yields an endless sequence of episode plans. ``length`` is the range of each episode's load duration,
+    in seconds."""
     deck: list[type[Fault]] = []
     for number in count(1):
         random = Random(f"{seed}/{number}")
@@ -51,7 +53,7 @@ def _deal(
     store: str | None = None
     passed: list[type[Fault]] = []
     expected = 0.0
-    # The bound ends the search if only faults are left that cannot join this episode.
+    # Limit the iterations, in case only faults that do not fit this episode are left.
     for _ in range(4 * len(faults) + 8):
         if expected >= seconds:
             break

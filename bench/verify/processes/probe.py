@@ -51,7 +51,8 @@ async def _write(client: Client, group: int, name: str) -> None:
 
 
 async def _look(client: Client) -> None:
-    """Asks for the leaders again and again. The client itself finds another node if one was killed."""
+    """Polls the cluster for its leaders, forever. The client reconnects to another node by itself if one was
+    killed."""
     while True:
         with trio.move_on_after(0.5):
             try:
@@ -59,7 +60,7 @@ async def _look(client: Client) -> None:
                 leaders = {str(group["group"]): group["leader"] for group in answer["groups"]}
                 _say(["leaders", leaders, time.monotonic()])
             except QuorateError:
-                pass  # No node is in reach for the moment.
+                pass  # No node is reachable at the moment.
         await trio.sleep(LOOK_SECONDS)
 
 
@@ -68,7 +69,8 @@ def _say(line: list[object]) -> None:
 
 
 async def serve(urls: list[str]) -> None:
-    """Writes and asks until killed. ``urls``: first of the whole cluster, then of each node."""
+    """Writes and polls the leaders until killed. ``urls`` has the URL of the whole cluster, followed by the
+    URL of each node."""
     async with trio.open_nursery() as nursery:
         async with connect(urls[0]) as first:
             names = await names_by_group(first)

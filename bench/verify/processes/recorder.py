@@ -13,11 +13,12 @@ from quorate.primitives.handles.handle import Lease
 from quorate.primitives.handles.holding import Held
 
 ALL: Final = "all"
-"""Among gaps: all workloads together."""
+"""The name used in place of a workload's name for gaps of all workloads together."""
 GAP_SECONDS: Final = 0.25
 """A longer time without an acknowledged change is a gap."""
 WORKLOAD_GAP_SECONDS: Final = 0.75
-"""The same for one workload, whose few callers also pause."""
+"""The minimum time without an acknowledged change that counts as a gap of one workload. It is longer than
+``GAP_SECONDS``, because a workload's few callers also pause."""
 
 
 @dataclass
@@ -34,7 +35,7 @@ class Counts:
     """Gaps that have ended: workload or ``ALL``, beginning and end."""
 
     def wrote(self, workload: str) -> None:
-        """A change was acknowledged."""
+        """Counts an acknowledged change, and records the gap that it ends, if any."""
         self.writes += 1
         now = time.monotonic()
         for whose, least in ((ALL, GAP_SECONDS), (workload, WORKLOAD_GAP_SECONDS)):
@@ -44,7 +45,7 @@ class Counts:
             self.written_at[whose] = now
 
     def taken(self) -> dict[str, Any]:
-        """The counts, for the report; starts again from 0."""
+        """Returns the counts for the report, and resets them to 0."""
         answer = {
             "at": time.monotonic(),
             "writes": self.writes,
@@ -97,7 +98,8 @@ class LiveRecorder(Recorder):
             self._calls[process] = kind, name, op, list(args)
 
     def ok(self, process: str, result: Any = None, *, position: int | None = None) -> None:
-        # However late this process runs, a lease that has ended is recorded before the next grant is.
+        # Record expired leases first, so that they precede the next grant in the history even if this process
+        # runs late.
         self.record_expiries()
         super().ok(process, result, position=position)
         kind, name, op, args = self._calls.pop(process)
@@ -132,5 +134,5 @@ class LiveRecorder(Recorder):
                 self.expire(kind, name, token)
 
     def open_calls(self) -> list[str]:
-        """The calls that have not ended, for people."""
+        """Returns a readable description of each call that has not ended."""
         return [f"{kind} {op} by {process}" for process, (kind, _, op, _) in self._calls.items()]

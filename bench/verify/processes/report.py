@@ -45,7 +45,8 @@ class Run:
 
 
 def write_report(run: Run, directory: Path) -> None:
-    """Writes the report. It replaces the previous one in one step, so that no reader sees a part."""
+    """Writes the report. It replaces the previous report atomically, so that no reader sees a partial
+    file."""
     unfinished = directory / "report.html.new"
     unfinished.write_text(page(run), encoding="utf-8")
     unfinished.replace(directory / "report.html")

@@ -10,7 +10,7 @@ this frame::
     conclude(outcome, directory)                    # 6. keeps the directory only if there is a problem
 
 A failure of the cluster does not stop the program. It becomes a problem of the outcome, and the histories so
-far are still judged: a hang often follows a violation that tells more.
+far are still judged: a hang often follows a violation, which is more informative.
 
 The clients run in a process of their own (``client.py``). It can enter a network namespace, and the blocking
 steps of a fault cannot delay its keepalives.
@@ -40,7 +40,8 @@ from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.nodes import ClusterFailed
 
 STOP_SECONDS: Final = 200.0
-"""For the load to stop and check its results. The clients have their own timeout for each step."""
+"""The timeout for the load to stop and check its results. The clients also have their own timeout for each
+step."""
 _EXIT_SECONDS: Final = 10.0
 
 
@@ -131,10 +132,10 @@ def conclude(outcome: Outcome, directory: Path) -> None:
 
 
 class Clients:
-    """The running clients' process."""
+    """A handle for the running process of the clients."""
 
     def __init__(self, process: trio.Process, log: Path, samples: list[dict[str, Any]]) -> None:
-        """``samples`` receives its counts of calls, ten a second."""
+        """The process's call counts, which it reports ten times a second, are appended to ``samples``."""
         self._process: Final = process
         self._log: Final = log
         self._samples: Final = samples
@@ -144,7 +145,7 @@ class Clients:
         self._has_exited = False
 
     async def read(self) -> None:
-        """Reads its output until it exits."""
+        """Reads the process's output until it exits."""
         async for line in lines(self._process.stdout):
             answer = json.loads(line)
             if "counts" in answer:
@@ -219,4 +220,4 @@ async def under_load(
             with trio.CancelScope(shield=True, deadline=trio.current_time() + _EXIT_SECONDS):
                 await process.stdin.aclose()
                 await process.wait()
-            process.kill()  # This ends the reader.
+            process.kill()  # This ends the task that reads its output.

@@ -110,7 +110,7 @@ async def _slow(cluster: Cluster, name: str, mount: Path, nursery: trio.Nursery)
 
 
 def _save(cluster: Cluster) -> None:
-    """Copies the data to the cluster's directory before it is unmounted."""
+    """Copies each node's data to the cluster's directory, before its disk is unmounted."""
     for name, node in cluster.nodes.items():
         if node.data.exists():
             shutil.copytree(node.data, cluster.directory / "data" / name)

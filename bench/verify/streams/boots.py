@@ -34,10 +34,11 @@ from quorate.shards.storage.store.syncer import EventLoop
 CLIENT_PORT: Final = 7400
 PEER_PORT: Final = 7401
 STOP_MS: Final = 3000
-"""The longest time in which a node stops after being asked to."""
+"""The longest time that a node may take to stop after it is asked to."""
 
 LOOKS_MAX: Final = 100_000
-"""The most reads of a clock within one millisecond."""
+"""The maximum number of clock reads within one simulated millisecond. More reads mean that the process is
+spinning."""
 
 WHO: Final[ContextVar[str]] = ContextVar("WHO", default="-")
 """The name of the running process, for its log lines."""
@@ -69,7 +70,7 @@ class PatientClock:
 
 
 class ProcessDead(BaseException):
-    """This process is dead."""
+    """Raised when a task of a killed process uses its platform."""
 
 
 class Record:
@@ -94,13 +95,13 @@ class Record:
         self.admission = admission
 
     def unbind(self) -> None:
-        """No other node uses this disk."""
+        """Does nothing, because no other node uses this disk."""
 
     def mark_removed(self, reason: str) -> None:
-        """The node is not started again."""
+        """Does nothing, because the simulation never restarts a removed node."""
 
     def raise_level(self, level: int) -> None:
-        """All nodes run this release, so nothing depends on the record."""
+        """Does nothing: all nodes run this release, so the feature level need not be recorded."""
 
 
 class _Syncer(SimSyncer):
@@ -116,7 +117,7 @@ class _Syncer(SimSyncer):
 
 
 class _Store(SimStore):
-    """The store of one boot."""
+    """The store as one process of a node uses it. Writes fail once that process is dead."""
 
     __slots__ = ("_platform",)
 
@@ -179,15 +180,15 @@ class SimPlatform:
         return self._clock.monotonic_us()
 
     def cpu_ms(self) -> int:
-        """Not measured."""
+        """Returns 0: the simulation does not measure CPU time."""
         return 0
 
     def queued_ms(self) -> int:
-        """Not measured."""
+        """Returns 0: the simulation does not measure the time spent waiting for a CPU."""
         return 0
 
     def describe(self, groups: int) -> ResourceUse:
-        """Nothing: usage is not measured here."""
+        """Returns an empty report: the simulation does not measure resource use."""
         return cast(ResourceUse, {})
 
     @contextmanager
@@ -220,13 +221,13 @@ class Boot:
         self.running: RunningNode | None = None
         self.has_ended = False
         self.failure: NodeFailed | None = None
-        """The reason why it stopped by itself."""
+        """The error with which the node stopped by itself, or None."""
         self._config: Final = config
         self._said: Final = said
         self._scope: Final = trio.CancelScope()
 
     async def run(self, ended: Callable[[Boot], None]) -> None:
-        """Runs the node. ``ended`` is called at its end, unless an unexpected error ends it."""
+        """Runs the node, and calls ``ended`` when it stops, unless an unexpected error stopped it."""
         WHO.set(self.name)
         try:
             with self._scope:
@@ -241,7 +242,8 @@ class Boot:
         ended(self)
 
     def started(self, value: Any = None) -> None:
-        """Called when the node runs, as for a :class:`trio.TaskStatus`."""
+        """Stores the running node. ``run_node`` calls this once it has started, as it would on a
+        :class:`trio.TaskStatus`."""
         self.running = value
 
     def stop(self) -> None:

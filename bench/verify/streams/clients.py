@@ -29,9 +29,9 @@ from quorate.router.links.link import ByteLink, SocketLink
 T = TypeVar("T")
 EARLY_MS: Final = 2
 IMPATIENCE: Final = 8
-"""One in so many calls with a timeout is cancelled much earlier."""
+"""One in this many calls with a timeout is cancelled long before that timeout."""
 PATIENT_MS: Final = 100
-"""Calls with a lower limit are never cancelled earlier."""
+"""Calls with a shorter timeout than this are never cancelled early."""
 
 
 class StreamRuntime(TrioRuntime):
@@ -118,7 +118,7 @@ class ClientProcess:
         self._trace(self.name, "is gone")
 
     def die(self, *, silently: bool) -> None:
-        """Kills the process; ``silently``: together with its host."""
+        """Kills the process. With ``silently``, its host dies too, so its connections are not reset."""
         self.is_dying = True
         self._internet.kill(self.host, silently=silently)
         self._scope.cancel()
@@ -128,9 +128,9 @@ class ClientProcess:
         self._record_expiry(recorder, grant, kind, name)
 
     def _record_expiry(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
-        """Records when the grant's lease is lost by this client's clock, which runs on when the process is
-        dead. It is recorded just before, because the next holder may be granted the lock in that moment. A
-        release under way does not prevent the loss."""
+        """Records the loss of the grant's lease, as timed by this client's clock, which keeps running after
+        the process dies. The loss is recorded slightly early, because the next holder may get the lock at
+        that same moment. A release in progress does not prevent the loss."""
         lease = grant._lease
         left_ms = math.floor(lease.remaining() * 1000)
         if lease.state == LeaseState.LOST or left_ms <= EARLY_MS:

@@ -23,7 +23,8 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 
 
 class StreamCluster(Target):
-    """Nodes that run as trio tasks. They share one event loop, so no fault can freeze or enter one alone."""
+    """Nodes that run as trio tasks. They share one event loop, so faults cannot freeze a single node or
+    inject a failure inside it."""
 
     def __init__(
         self,
@@ -46,7 +47,7 @@ class StreamCluster(Target):
         self.restarts_failed = False
         """Whether a node that stops by itself is restarted at once."""
         self.config: dict[str, Any] = {}
-        """Replaces fields of each node's configuration."""
+        """Overrides for fields of each node's configuration."""
         self._groups: Final = groups
         self._replicas: Final = replicas
         self._settings: Final = _settings(seed.stream("settings"))
@@ -103,7 +104,8 @@ class StreamCluster(Target):
             raise InvariantViolation(f"{boot.name} still runs {STOP_MS} ms after it was stopped or killed")
 
     def _ended(self, node: NodeId, boot: Boot) -> None:
-        """Handles the end of a boot, unless it was killed: then that is already done."""
+        """Cleans up after a node's process has ended. Does nothing if it was killed, because ``crash`` has
+        already cleaned up."""
         if self.up.get(node) is not boot:
             return
         del self.up[node]
@@ -123,7 +125,8 @@ class StreamCluster(Target):
     # --- Faults ---------------------------------------------------------------------------------------
 
     def block(self, pairs: Pairs) -> None:
-        """Blocks the directions. Connections break only if one of their ends gives up."""
+        """Blocks traffic from the first to the second node of each pair. A connection breaks only if one of
+        its ends gives up."""
         self.internet.cut([(f"n{one}", f"n{other}") for one, other in pairs])
 
     def clog(self, pairs: Pairs) -> None:
@@ -155,8 +158,8 @@ class StreamCluster(Target):
         return all(len(self.positions(group)) == 1 for group in self._all_groups())
 
     def positions(self, group: GroupId) -> set[tuple[int, int]]:
-        """For each replica the applied index that it has written, and its state hash; (-1, node) for one that
-        has not applied its whole log."""
+        """Returns the distinct (applied index, state hash) pairs that the group's replicas have written. A
+        replica that has not applied its whole log gives (-1, node)."""
         found = set()
         for node, disk in self.disks.items():
             image = disk.live
@@ -173,7 +176,7 @@ class StreamCluster(Target):
         return sorted({group for disk in self.disks.values() for group in disk.live.replicas})
 
     def report(self) -> str:
-        """The content of every disk, for people."""
+        """Returns a readable summary of each group's replica positions and each host's open sockets."""
         groups = "; ".join(f"g{group}: {sorted(self.positions(group))}" for group in self._all_groups())
         open_sockets = "; ".join(
             f"{host.name}: {[socket.name for socket in host.sockets.values()]}"
@@ -183,7 +186,8 @@ class StreamCluster(Target):
 
 
 def _settings(random: Random) -> EngineSettings:
-    """Small limits in most runs, so that logs are cut and snapshots sent within seconds."""
+    """Draws the engine's settings. Half of the runs get small limits, so that logs are truncated and
+    snapshots sent within seconds."""
     if random.random() < 0.5:
         return EngineSettings()
     return EngineSettings(

@@ -1,8 +1,8 @@
 """The faults of this tier: those of ``quorate.bench.verify.world`` that do not need to reach into a process,
 and faults of connections.
 
-``reset`` breaks a connection, and after ``silence`` it carries nothing. With ``refuse_dials`` a node accepts
-no connections. With ``stop`` it gets TERM, hands over and starts again.
+``reset`` breaks a connection, and ``silence`` makes a connection drop all data. With ``refuse_dials`` a node
+accepts no connections. With ``stop`` a node gets TERM, hands over its leaderships and restarts.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from quorate.bench.verify.world.target import Details
 _INSIDE: Final = frozenset(
     {"freeze", "sleep", "failpoint", "transfer", "transfer_storm", "depose", "burst", "clock_jump"}
 )
-"""Kinds that freeze or enter one process, which is impossible on a shared event loop, and kinds that break
-the assumptions of leases."""
+"""Fault kinds that this tier omits: those that freeze one process or inject a failure inside it, which a
+shared event loop cannot do, and those that break the assumptions of leases."""
 
 
 def _silence(random: Random, nodes: Nodes) -> Details:
@@ -66,4 +66,4 @@ DEFINITIONS: Final = {
     "stop": Kind(one_node, _stop),
 }
 KINDS: Final = tuple(DEFINITIONS)
-"""The names of all kinds of faults; drawn by default."""
+"""The names of all fault kinds. By default, a run draws from all of them."""

@@ -23,12 +23,13 @@ from quorate.bench.verify.world.clock import Trace
 from quorate.bench.verify.world.network import Weather
 
 RESEND_MS: Final = 200
-"""The delay of a retransmission, and the longest one after a cut."""
+"""The delay of a retransmission. It is also the longest delay before data flows again after a cut heals."""
 SYN_AGAIN_MS: Final = 250
 """The delay between attempts to reach a host that does not answer."""
 _PER_MILLE: Final = 1000
 _FIRST_DESCRIPTOR: Final = 1 << 24
-"""Above all real ones: clients ask the system about the progress of an upload by its descriptor."""
+"""The first simulated file descriptor. It is above all real descriptors, because clients pass it to the real
+OS to query an upload's progress."""
 
 
 class SimListener(trio.abc.Listener[SimStream]):
@@ -133,7 +134,7 @@ class Internet:
         self.trace: Final = trace
         self.weather = Weather()
         self.shape: Shape | None = None
-        """The limits of new connections; None: each draws its own."""
+        """The buffer limits of new connections. If None, each connection draws its own."""
         self.random: Final = random
         self._routes: Final[dict[tuple[str, str], Route]] = {}
         self._hosts: Final[dict[str, Host]] = {}
@@ -166,8 +167,8 @@ class Internet:
     # --- Faults ---------------------------------------------------------------------------------------
 
     def cut(self, pairs: Iterable[tuple[str, str]]) -> None:
-        """Blocks the way from the first to the second host of each pair, until as many calls of
-        :meth:`open`."""
+        """Blocks traffic from the first to the second host of each pair. Cuts are counted: each needs its own
+        call of :meth:`open`."""
         for source, target in pairs:
             self.route(source, target).cuts += 1
 
@@ -186,7 +187,8 @@ class Internet:
         self._refusing[name] = self._refusing.get(name, 0) + by
 
     def reset(self, pick: int, name: str | None = None) -> None:
-        """Breaks a connection, chosen by ``pick``, at both ends; with ``name``, one of that host."""
+        """Resets a connection at both ends. ``pick`` selects it among all open connections, or among those of
+        the host ``name``."""
         pair = self._some_pair(pick, name)
         if pair is not None:
             self.trace("fault", f"resets {pair[0].name}")
@@ -286,7 +288,8 @@ class Internet:
         return near, far
 
     async def _cross(self, route: Route, name: str) -> None:
-        """Waits until a packet has reached a name; resends it while nothing answers."""
+        """Waits until a packet has reached the host ``name``. Resends it while the route is cut or the host
+        is dead."""
         wait_ms = route.delay_ms()
         while True:
             await trio.sleep(wait_ms / 1000)

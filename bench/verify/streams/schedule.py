@@ -1,8 +1,8 @@
 """Makes trio deterministic: the same seed gives the same run, in any process.
 
 Trio draws the order in which tasks run, breaks ties between deadlines by the addresses of objects, and
-cancels the tasks of a scope in the order of a set. Trio has a switch for the first. During a run this module
-gives the other two an order.
+cancels the tasks of a scope in the order of a set. Trio has a switch that makes the task order deterministic.
+During a run, this module patches trio to order deadlines and cancellations too.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class TrioHeap(Heap):
 
     @now_ms.setter
     def now_ms(self, now_ms: int) -> None:
-        """Ignored: trio's clock has the time."""
+        """Ignores the assignment, because the time comes from trio's clock."""
 
     def at(self, when_ms: int, action: Callable[[], None]) -> None:
         super().at(when_ms, action)
@@ -96,7 +96,7 @@ class TrioHeap(Heap):
             self._alarm.deadline = min(self._alarm.deadline, max(when_ms, self.now_ms) / 1000)
 
     async def run(self) -> None:
-        """Runs all events in time, until cancelled."""
+        """Runs each event when it is due, until cancelled."""
         while True:
             self.run_until(self.now_ms)
             due = self._events[0][0] / 1000 if self._events else float("inf")

@@ -1,9 +1,10 @@
 """Simulated sockets: the two ends of a connection, the data between them, and the ways in which each end can
 fail.
 
-As with TCP, sent data is on its way until the other end has read it, and its amount is limited. One call
-sends or receives at most the connection's *grain*. A cut delays data. A connection ends by a FIN after the
-last byte, by a reset, which overtakes nothing, or silently: then an end notices only that nothing comes.
+As with TCP, sent data counts as in flight until the other end has read it, and its amount is limited. One
+call sends or receives at most the connection's *grain*. A cut delays data. A connection ends by a FIN after
+the last byte, by a reset, which does not overtake earlier data, or silently: then an end notices only that no
+data arrives.
 """
 
 from __future__ import annotations
@@ -31,13 +32,13 @@ else:
     from socket import TCP_KEEPIDLE
 
 SPURIOUS: Final = 50
-"""One in so many waits for a socket ends without a reason."""
+"""One in this many waits for a socket is a spurious wakeup."""
 _KEEPALIVES: Final = (TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT)
 _OPTIONS: Final = {(SOL_SOCKET, SO_KEEPALIVE), *((IPPROTO_TCP, one) for one in _KEEPALIVES)}
 
 
 class Kind(Enum):
-    """Kinds of data on its way."""
+    """Kinds of segments in flight on a connection."""
 
     DATA = 0
     FIN = 1
@@ -48,13 +49,14 @@ class Shape(NamedTuple):
     """The limits of a connection."""
 
     room_bytes: int
-    """The most unread data in each direction."""
+    """The maximum number of unread bytes in each direction."""
     grain_bytes: int
-    """The most that one call sends or receives."""
+    """The maximum number of bytes that one call sends or receives."""
 
     @classmethod
     def draw(cls, random: Random) -> Shape:
-        """Draws the limits: half of all connections have large ones, some take only a few bytes at a time."""
+        """Draws random limits. Half of all connections get a large buffer; some transfer only a few bytes per
+        call."""
         room = random.choice((1 << 18, 1 << 18, 1 << 18, 16_384, 4_096, 900))
         grain = random.choice((65_536, 65_536, 1_400, 1_400, 200, 30))
         return cls(room, grain)
@@ -110,7 +112,7 @@ class SimSocket:
         self._lost = False
         """Nothing reaches the other end any more, and neither end is notified."""
         self._vanished = False
-        """Its host died."""
+        """Whether this end's host has died."""
         self._options: dict[tuple[int, int], int] = {}
         self.watcher: Callable[[], None] | None = None
         """Called when there may be something to read."""
@@ -206,7 +208,7 @@ class SimSocket:
 
     @property
     def _peer_sends(self) -> bool:
-        """Whether data of the other end is on its way, which nobody will read."""
+        """Whether data from the other end is still in flight to this end."""
         return any(kind is Kind.DATA for _, kind, _ in self.other._under_way)
 
     def _wake(self) -> None:
@@ -246,11 +248,12 @@ class SimSocket:
 
     @property
     def is_alive(self) -> bool:
-        """Whether the socket is open, or data that it sent is on its way."""
+        """Whether the socket is open, or data that it sent is still in flight."""
         return bool(self.descriptor >= 0 or self._under_way)
 
     def vanish(self) -> None:
-        """Notes that its host has died. A later sender gets a reset from the host's next boot."""
+        """Marks this end as lost with its host. If the other end sends later, it gets a reset from the host's
+        next boot."""
         self._vanished = True
         self._under_way.clear()
         self._arrived.clear()

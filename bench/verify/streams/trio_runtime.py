@@ -41,5 +41,6 @@ class TrioRuntime:
             async with trio.open_nursery() as nursery:
                 for call in calls:
                     nursery.start_soon(call)
-        except ExceptionGroup as group:  # Workloads catch plain errors, as under the other simulator.
+        # Workloads expect plain exceptions, not groups, as in the ``world`` simulator.
+        except ExceptionGroup as group:
             raise group.exceptions[0] from None

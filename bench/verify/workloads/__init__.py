@@ -1,4 +1,5 @@
-"""The calls of clients, written once for the simulators and for real clusters.
+"""Client workloads, shared by the simulators and by real clusters.
 
-Each type of primitive has a module of its name. The others use several primitives or one aspect of them.
+Each type of primitive has a module named after it. The other modules combine several primitives, or test one
+aspect of them.
 """

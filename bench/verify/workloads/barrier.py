@@ -13,9 +13,9 @@ from quorate.router.client.openers import Openers
 
 PARTIES: Final = 2
 TRIES: Final = 8
-"""How often two parties try to meet at the end."""
+"""The maximum number of attempts for two parties to meet in the final check."""
 ALONE_MS: Final = 2000
-"""How long each of them waits for the other."""
+"""How long each party waits for the other in the final check."""
 
 
 class BarrierWorkload(Workload):
@@ -28,7 +28,7 @@ class BarrierWorkload(Workload):
     def __init__(self, name: str = "meeting") -> None:
         super().__init__(name)
         self.passed: Final = [0] * PARTIES
-        """By arrival number: the calls that passed."""
+        """The number of calls that passed the barrier with each arrival number."""
         self._begun = 0
         self._working: Final[dict[int, tuple[Openers, Round]]] = {}
         """By token: parties that have entered a round and have not begun to leave it."""
@@ -57,7 +57,8 @@ class BarrierWorkload(Workload):
                 await _leave(round)
 
         for _ in range(TRIES):
-            # A call of unknown outcome may still come, pass with one party, and leave the other alone.
+            # A call of unknown outcome may still arrive, pass the barrier with one party, and leave the other
+            # party waiting.
             await barrier.reset()
             numbers.clear()
             await runtime.together([meet] * PARTIES)

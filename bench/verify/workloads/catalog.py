@@ -1,4 +1,4 @@
-"""All workloads by name. A new one needs only its module in this folder."""
+"""All workloads by name. To add a workload, put its module in this folder."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from quorate.router.client.openers import Openers
 Call = Callable[[], Awaitable[Any]]
 
 GUESSES: Final = (0, 1, 2)
-"""The only values, so that a guess of the present one is often right."""
+"""The only values that the workload writes, so that a guess of the current value is often right."""
 
 
 class ConditionWorkload(Workload):

@@ -31,12 +31,13 @@ from quorate.router.client.openers import Openers
 
 FACES: Final = 11
 DELAYS_MS: Final = (1, 3, 10, 50, 300, 1500)
-"""Of timers. Calls cancel the short ones while they are due."""
+"""The delays of timers. The short ones are often cancelled just as they become due."""
 CRATES: Final = 3
 CRATE_BYTES: Final = 360_000
-"""All crates together exceed 1 MiB, so the log has their effects in parts."""
+"""The size of one large row. Together the rows exceed 1 MiB, so the log stores their effects in several
+parts."""
 LOAD_TURNS: Final = 800
-"""One of this many turns loads the crates."""
+"""One in this many turns writes the large rows."""
 PAGE: Final = 500
 WAIT_MS: Final = 200
 COMMANDS: Final = (*["roll"] * 4, *["count_alive"] * 3, "arm", "arm", "disarm", "take", "take", "give")
@@ -62,11 +63,11 @@ def crate(number: int) -> bytes:
 
 
 class Line(NamedTuple):
-    """One run that changed the state machine."""
+    """The record of one run of a method that changed the state machine."""
 
     position: int
     number: int
-    """The number that it drew."""
+    """The unique number that the run drew."""
     before: int
     """The number of the previous line."""
     method: str
@@ -121,7 +122,8 @@ class Dice(StateMachine, version=1):
         return self._append(draw(), "disarm", call, armed)
 
     def ring(self, call: int, number: int) -> None:
-        """A timer. It appends its line even if it should not run."""
+        """Runs when a timer fires. Appends a line even if the timer should not have fired, so that the check
+        notices."""
         self.timers.pop(call)
         self._append(draw(), "ring", call, [number, self.now_ms])
 
@@ -145,7 +147,8 @@ class Dice(StateMachine, version=1):
 
     @command
     def count_alive(self, call: int) -> list[Any]:
-        """Notes which holders are alive. If one ends meanwhile, the calls behind this one become stale."""
+        """Records which holders are alive. If a holder's session ends meanwhile, the calls after this one
+        become stale."""
         return self._append(draw(), "count_alive", call, self._alive())
 
     def _alive(self) -> list[int]:
@@ -171,12 +174,14 @@ class Dice(StateMachine, version=1):
 
     @command
     def look(self, call: int) -> list[int]:
-        """Changes nothing, but its answer can be stale, too."""
+        """Returns the position and number of the last line. It changes nothing, but its answer can still be
+        stale."""
         return self.last()
 
     @command
     def refuse(self, call: int) -> None:
-        """Sets a timer, takes a hold and appends a line, none of which may count."""
+        """Sets a timer, takes a hold and appends a line, and then refuses the command, so none of these may
+        take effect."""
         position, number = self.last()
         self.after(0.001, self.ring, call, 0)
         self.hold()
@@ -198,22 +203,23 @@ register(Dice)
 
 
 class Replay:
-    """Follows the lines in their order. Each method checks a line of the method with its name."""
+    """Replays the lines in order and checks each. The method ``_x`` checks the lines that the command ``x``
+    of :class:`Dice` appended."""
 
     def __init__(self) -> None:
         self.lines: Final[list[Line]] = []
         self.calls: Final[dict[int, Line]] = {}
-        """By id: the commands that counted."""
+        """The line of each command that took effect, by call id."""
         self.timers: Final[dict[int, Line]] = {}
         """The lines that set the pending timers."""
         self.holders: Counter[int] = Counter()
         self.dead: Final[set[int]] = set()
-        """The sessions that some line saw ended."""
+        """The sessions that some line has observed as ended."""
         self._faces: Final[dict[int, int]] = {}
         self._crates: list[int] = []
 
     def number_at(self, position: int) -> int | None:
-        """Returns the number of a line; 0 before the first, and None behind the last."""
+        """Returns the number of a line; 0 before the first, and None after the last."""
         if position > len(self.lines):
             return None
         return self.lines[position - 1].number if position else 0
@@ -287,9 +293,9 @@ class DiceWorkload(Workload):
 
     def __init__(self, name: str = "dice") -> None:
         super().__init__(name)
-        Runs.total = 0  # So a seed repeats its run.
+        Runs.total = 0  # Reset the counter, so that a seed reproduces its run.
         self.counts: Final[Counter[str]] = Counter()
-        """The lines by their method, and some other figures. Complete after :meth:`finish`."""
+        """The number of lines for each method, and some other statistics. Complete after :meth:`finish`."""
         self._history: Final = History()
         self._ids: Final = count(1)
         self._answers: Final[list[Line]] = []
@@ -311,7 +317,7 @@ class DiceWorkload(Workload):
             await attempt(runtime, WAIT_MS, partial(self._watch, machine), self.name)
         else:
             methods = random.choices((*COMMANDS, *READERS, "last"), k=random.choice((1, 1, 2, 3, 8)))
-            # Calls at the same moment share a batch. The others follow while those are in flight.
+            # Calls without a pause share a batch. The delayed calls are sent while that batch is in flight.
             pauses_ms = [random.choice((0, 0, 0, 1, 2)) for _ in methods]
             await runtime.together([partial(send, *one) for one in zip(methods, pauses_ms, strict=True)])
 
@@ -362,7 +368,8 @@ class DiceWorkload(Workload):
         self._ending.update(self._sessions.pop(client, ()))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        """Waits until all timers have run, and all ended holders are released. A lost one shows as a hang."""
+        """Waits until all timers have run, and all ended holders are released. A lost timer or release makes
+        this hang."""
         machine, replay = client.machine(self.name, kind=Dice), Replay()
         while True:
             answered = len(self._answers)

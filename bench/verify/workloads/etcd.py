@@ -35,15 +35,15 @@ from quorate.router.client.openers import Openers
 
 KEYS: Final = (b"a", b"b", b"c", b"d")
 MANY: Final = 12
-"""Entries that are set and removed together."""
+"""The number of entries that one transaction sets or removes together."""
 KEPT: Final = 300
-"""Compactions leave about so many revisions."""
+"""The approximate number of revisions that a compaction keeps."""
 
 
 class EtcdWorkload(Workload):
     """Transactions, reads of earlier revisions and compactions.
 
-    The watch of the whole history tells at the end what the entries were at each revision. Every result must
+    At the end, a watch of the whole history reconstructs the entries at each revision. Every result must
     agree with that, and the revisions must have no gaps."""
 
     NAME = "etcd"
@@ -52,11 +52,11 @@ class EtcdWorkload(Workload):
         super().__init__(name)
         self.history = History()
         self._value = 0
-        """No value is written by two transactions."""
+        """The last value written. It only increases, so no two transactions write the same value."""
         self._told: list[tuple[EtcdTransaction, EtcdResult]] = []
-        """Transactions that were answered."""
+        """The transactions that were answered, with their results."""
         self._seen: dict[int, tuple[EtcdEntry, ...]] = {}
-        """By revision: what a listing showed."""
+        """The entries that a listing returned, by revision."""
         self._compacted = 0
         """The latest revision that a caller asked to compact."""
 
@@ -130,7 +130,7 @@ class EtcdWorkload(Workload):
 
     async def _compact(self, entries: Etcd, revision: int) -> None:
         self._compacted = max(self._compacted, revision)
-        with suppress(Compacted):  # Another caller was faster, or this one asks again.
+        with suppress(Compacted):  # Another caller compacted first, or this request is a retry.
             await entries.compact(revision)
 
     # --- The judgement --------------------------------------------------------------------------------
@@ -177,7 +177,8 @@ def _listed(entries: dict[bytes, EtcdEntry]) -> tuple[EtcdEntry, ...]:
 
 
 def _agrees(made: EtcdTransaction, result: EtcdResult, states: dict[int, dict[bytes, EtcdEntry]]) -> bool:
-    """Whether the transaction led to the revision of its result, or changed nothing there."""
+    """Returns whether the transaction can have produced its result: either it created the result's revision,
+    or it ran at that revision and changed nothing."""
     for before in (result.revision - 1, result.revision):
         space = Space(states[before].values(), before)
         outcome = space.transact(made)
@@ -231,7 +232,8 @@ class EtcdEntryWorkload(Workload):
 
 
 class EtcdLeaseWorkload(Workload):
-    """Entries that end with a lease: when it is revoked, or after a time. None may stay behind."""
+    """Entries attached to leases, which must disappear when the lease is revoked or expires. No entry may
+    outlive its lease."""
 
     NAME = "etcd-lease"
     TTL_S: Final = 2
@@ -271,4 +273,4 @@ class EtcdLeaseWorkload(Workload):
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         entries = client.etcd(self.name)
         while await entries.leases() or await entries.size():
-            await runtime.sleep_ms(500)  # Times to live have still to end.
+            await runtime.sleep_ms(500)  # Wait for the remaining leases to expire.
