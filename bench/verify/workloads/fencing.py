@@ -1,4 +1,4 @@
-"""Holders of each kind of grant, which write to a map in fenced transactions."""
+"""A workload in which holders of locks, permits and leaderships write to a map in fenced transactions."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from quorate.router.client.together import Together
 
 WAIT_MS: Final = 1000
 WORK_MS: Final = (0, 50, 400, 400)
-"""Between a holder's read and its write. Most faults of a client begin in that time."""
+"""Possible pauses between a holder's read and its write. Most client faults begin during this pause."""
 
 
 class _Guard(NamedTuple):
-    """Something that one client holds at a time, and the entry that it protects."""
+    """A lock, permit or leadership that one client holds at a time, and the map entry that it protects."""
 
     kind: str
     op: str
@@ -37,8 +37,8 @@ class _Guard(NamedTuple):
 class FencingWorkload(Workload):
     """Each holder reads an entry, works, and replaces the entry in a transaction with its grant's check.
 
-    The history has each transaction as a ``check`` of the grant, so the checker finds one that took effect
-    without the grant. The workload finds lost updates, and refused writes that took effect.
+    The history has each transaction as a ``check`` of the grant, so the checker finds any transaction that
+    took effect without the grant. The workload finds lost updates, and refused writes that took effect.
     """
 
     NAME = "fencing"
@@ -93,8 +93,8 @@ class FencingWorkload(Workload):
         await runtime.sleep_ms(runtime.random.choice(WORK_MS))
 
         async def write() -> bool:
-            # The worst pause begins just after the client has looked at its lease. So this step does not
-            # look, and only the cluster can refuse it.
+            # The worst time for a pause is just after the client has checked its lease. So this step skips
+            # the client's check, and only the cluster can refuse the transaction.
             check: Step[Any] = Step(grant, grant._send_check, (), {})
             try:
                 _, found, _ = await client.transact(

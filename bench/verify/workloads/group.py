@@ -12,16 +12,16 @@ from quorate.primitives.types.group.handle import Group, Membership
 from quorate.router.client.openers import Openers
 
 CONTENDED: Final = "one"
-"""The id for which callers contend."""
+"""The member id that callers contend for, as for a lock."""
 ALONE_PAUSE_MS: Final = 200
 ALONE_MS: Final = 30_000
-"""The time within which members of dead clients must be gone."""
+"""How long the final check waits for the memberships of dead clients to expire."""
 
 
 class GroupWorkload(LockWorkload):
-    """Callers contend for the member of one id, used like a lock. Others join with ids of their own, are
-    listed as long as their leases are valid, and handle messages. Each message is acknowledged at most once,
-    and its sender gets the reply of the member that handled it."""
+    """Some callers contend to join under the same id, which works like a lock. Others join with ids of their
+    own, are listed as long as their leases are valid, and handle messages. Each message is acknowledged at
+    most once, and its sender gets the reply of the member that handled it."""
 
     NAME = "group"
 
@@ -81,7 +81,7 @@ class GroupWorkload(LockWorkload):
         if number in self._done:
             raise HistoryViolation(f"{self.name}: {id} receives {number} after it was acknowledged")
         if runtime.random.randrange(8) == 0:
-            return  # Leaves it to another member.
+            return  # Leaves the message to another member.
         self._handled.setdefault(number, set()).add(id)
         if await attempt(runtime, None, lambda: membership.acknowledge(message, -number)):
             if number in self._done:
@@ -91,7 +91,8 @@ class GroupWorkload(LockWorkload):
     # --- Senders --------------------------------------------------------------------------------------
 
     async def _send(self, client: Openers, runtime: Runtime) -> None:
-        """Sends a number to any member, or to one that joined lately. The reply is the negative number."""
+        """Sends a number to any member, or to a member that joined recently. The reply must be the negated
+        number."""
         group = client.group(self.name)
         self._sent += 1
         number, limit_ms = self._sent, runtime.random.choice((50, 1000, 5000))

@@ -1,4 +1,4 @@
-"""Calls with what they returned, and checks that a correct cluster can have returned it.
+"""Records calls and their results, and checks that a correct cluster could have returned those results.
 
 A call of unknown outcome stays open for ever: it may take effect once, at any time after it began. Some
 results are positions (a revision, a counter's value) that order all changes of an object. Then the object is
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class HistoryViolation(AssertionError):
-    """No correct cluster can have given these results."""
+    """No correct cluster could have returned these results."""
 
 
 class Operation:
@@ -31,11 +31,12 @@ class Operation:
         self.label: Final = label
         self.writes: Final = writes
         self.ended_ms: int | None = None
-        """None: its outcome is unknown."""
+        """When the call ended, or None if its outcome is unknown."""
         self.position: int | None = None
-        """A value or revision that only grows; None: unknown."""
+        """The call's position in the order of changes: a value or revision that only grows. None if
+        unknown."""
         self.is_void = False
-        """It was refused, and certainly took no effect."""
+        """Whether the call was refused, and so certainly had no effect."""
 
     def __repr__(self) -> str:
         return f"{self.label} [{self.begun_ms}-{self.ended_ms}] at {self.position}"
@@ -55,7 +56,7 @@ class History:
         return [operation for operation in self._operations if not operation.is_void]
 
     def begin(self, runtime: Runtime, label: str, *, writes: bool) -> Operation:
-        """Notes a call that is about to be made."""
+        """Records a call that is about to be made, and returns its operation."""
         operation = Operation(runtime.now_ms(), label, writes)
         self._operations.append(operation)
         return operation
@@ -70,8 +71,8 @@ def raise_if_final(error: QuorateError, about: object = "") -> None:
 async def attempt(
     runtime: Runtime, limit_ms: int | None, call: Callable[[], Awaitable[T]], about: str = ""
 ) -> T | None:
-    """The result of ``call``, or None if it failed as calls may under faults. Raises HistoryViolation for any
-    other error."""
+    """Makes the call and returns its result, or None if it timed out or failed in a way that faults can
+    explain. Raises HistoryViolation for any other error."""
     try:
         return await within(runtime, limit_ms, call)
     except TimeLimit:
@@ -88,8 +89,8 @@ async def complete(
     position: Callable[[T], int | None],
     limit_ms: int | None = None,
 ) -> T | None:
-    """Makes the call and notes when it ended and its position. Returns its result, or None if it failed as
-    calls may under faults. Raises HistoryViolation for any other error."""
+    """Makes the call, and records its end time and position in ``operation``. Returns its result, or None if
+    it timed out or failed in a way that faults can explain. Raises HistoryViolation for any other error."""
     try:
         result = await within(runtime, limit_ms, call)
     except TimeLimit:
@@ -120,8 +121,8 @@ def check_real_time(operations: Iterable[Operation]) -> None:
 
 
 def check_increments(name: str, operations: list[Operation], final: int) -> None:
-    """Checks that every increment of a number took effect exactly once. Their positions are what they
-    returned, and ``final`` is the number at the end. Raises HistoryViolation."""
+    """Checks that every increment of a number took effect exactly once. An increment's position is the value
+    that it returned, and ``final`` is the number at the end. Raises HistoryViolation."""
     increments = [operation for operation in operations if operation.writes]
     values = sorted(place(operation) for operation in increments if operation.position is not None)
     for value, after in pairwise(values):

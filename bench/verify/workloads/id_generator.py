@@ -14,7 +14,7 @@ BLOCK: Final = 4
 
 
 class IdGeneratorWorkload(Workload):
-    """Callers take single ids, from blocks that their clients fetch, and several at once. No id comes
+    """Callers take ids singly, from blocks that their clients fetch, or several at once. No id may be issued
     twice."""
 
     NAME = "id_generator"

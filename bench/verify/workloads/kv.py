@@ -33,9 +33,9 @@ from quorate.primitives.wire.codec import encode_key
 from quorate.router.client.openers import Openers
 
 MANY: Final = 12
-"""So many entries are removed as a range, not one by one."""
+"""A number of entries large enough that they are removed as a range, not one by one."""
 KEPT: Final = 300
-"""Compactions leave about so many revisions."""
+"""Roughly how many revisions a compaction keeps."""
 
 
 def _entry(key: str, entry: KvEntry) -> Entry:
@@ -48,8 +48,8 @@ def _entry(key: str, entry: KvEntry) -> Entry:
 class KvWorkload(Workload):
     """Transactions, each with the revision at which it took effect, and reads of earlier revisions.
 
-    The watch of the whole history tells at the end what the entries were at each revision. Every result must
-    agree with that: whether checks held, what steps read, and listings of earlier revisions.
+    At the end, a watch replays the whole history to reconstruct the entries at each revision. Every result
+    must agree with that: whether checks held, what steps read, and listings of earlier revisions.
     """
 
     NAME = "kv"
@@ -60,11 +60,11 @@ class KvWorkload(Workload):
         self.history = History()
         self._keys: Final = [f"k{number}" for number in range(keys)]
         self._value = 0
-        """No value is written by two transactions."""
+        """The last value written. It only grows, so no two transactions write the same value."""
         self._answered: list[tuple[list[Any], TransactionResult]] = []
-        """Transactions that were answered."""
+        """The arguments and result of each transaction that was answered."""
         self._seen: dict[int, Entries] = {}
-        """By revision: what a listing showed."""
+        """The entries that a listing showed, by revision."""
         self._compacted = 0
         """The latest revision that a caller asked to compact."""
 
@@ -181,7 +181,7 @@ class KvWorkload(Workload):
 
 
 class _States:
-    """The entries at each revision, by the events of a watch."""
+    """The entries at each revision, reconstructed from the events of a watch."""
 
     def __init__(self, name: str, oldest: int, entries: Entries) -> None:
         self._name: Final = name
@@ -194,7 +194,7 @@ class _States:
         return self._states[bisect_right(self._revisions, revision) - 1]
 
     def take(self, event: Any) -> None:
-        """Applies the next event."""
+        """Applies the watch's next event, and stores the resulting entries under the event's revision."""
         now = {entry.place: entry for entry in self._states[-1]}
         if event.kind == "put":
             place, key, value = encode_key(event.key), freeze(event.key), freeze(event.value)
@@ -217,8 +217,8 @@ class _States:
 
 
 class KvLeaseWorkload(Workload):
-    """Entries that end with a lease: when it is revoked, at a time, or with the client. None may stay
-    behind."""
+    """Entries that are attached to a lease, which ends when it is revoked, when its TTL expires, or when its
+    client dies. No entry may outlive its lease."""
 
     NAME = "kv-lease"
     TTL_MS: Final = 2000
@@ -227,9 +227,9 @@ class KvLeaseWorkload(Workload):
         super().__init__(name)
         self._made = 0
         self._gone: set[int] = set()
-        """Leases that must have ended at the end."""
+        """Leases that must have expired before the final check completes."""
         self._kept: dict[Openers, list[int]] = {}
-        """By client: leases that end with it."""
+        """By client: the leases that end when that client dies."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries, dice = client.kv(self.name), runtime.random.randrange(10)
@@ -274,8 +274,8 @@ class KvLeaseWorkload(Workload):
     async def _fill(
         self, entries: Kv, prefix: str, count: int, lease: int, may_have_ended: Callable[[], bool]
     ) -> bool:
-        """Puts entries that end with the lease. Returns False if that had to be refused, because the lease
-        has ended."""
+        """Puts entries that are attached to the lease. Returns False if the cluster refused them and the
+        lease may have ended."""
         try:
             await entries.transact([], [Put(f"{prefix}{number}", lease, lease) for number in range(count)])
         except CommandRefused:
@@ -291,7 +291,7 @@ class KvLeaseWorkload(Workload):
             found = {value async for _, value in entries.items()}
             if not self._gone & there and not found - there:
                 break
-            await runtime.sleep_ms(500)  # Times to live and sessions of dead clients have still to end.
+            await runtime.sleep_ms(500)  # Wait for TTLs and the sessions of dead clients to expire.
 
     def died(self, client: Openers) -> None:
         self._gone.update(self._kept.pop(client, ()))

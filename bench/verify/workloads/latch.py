@@ -14,8 +14,8 @@ FIRST_MAX: Final = 4
 
 
 class LatchWorkload(Workload):
-    """Callers count down, wait, look at the count, and set it again. The history is checked by the model. At
-    the end all that wait pass together, and none before."""
+    """Callers count down, wait, read the count, and reset it. The model checks the history. At the end, all
+    waiters must pass together, and none early."""
 
     NAME = "latch"
     IS_RECORDED = True

@@ -8,7 +8,7 @@ from quorate.router.client.openers import Openers
 
 
 class ListWorkload(QueueWorkload):
-    """Elements appended to a list and popped from its head, judged like those of a queue."""
+    """Appends elements to a list and pops them from its head. The checks are the same as for a queue."""
 
     NAME = "list"
 

@@ -29,7 +29,7 @@ class Fenced:
         self.changes = 0
 
     def read(self, token: int) -> int | None:
-        """The number; None if the token is outdated."""
+        """Returns the number, or None if the token is outdated."""
         if token < self.token:
             return None
         self.token = token
@@ -46,7 +46,7 @@ class Fenced:
 
 
 class LockWorkload(Workload):
-    """Contention for one lock. Each holder reads a fenced number, and raises it by one before the release."""
+    """Contention for one lock. Each holder reads a fenced number, and increments it before the release."""
 
     NAME = "lock"
     IS_RECORDED = True
@@ -84,7 +84,8 @@ class LockWorkload(Workload):
             del self._holders[token]
 
     async def _ask(self, client: Openers, wait: bool) -> Held | None:
-        """Asks for a grant; None if it was refused, which may happen only without ``wait``."""
+        """Acquires the lock and returns the grant. Returns None if it was refused, which may happen only
+        without ``wait``."""
         lock = client.lock(self.name)
         return await (lock.acquire() if wait else lock.try_acquire())
 
@@ -112,7 +113,7 @@ class LockWorkload(Workload):
             await grant.release()
 
     async def _work(self, grant: Held, runtime: Runtime) -> None:
-        """The holder's work."""
+        """Increments the fenced number, with a pause between the read and the write."""
         number = self.guarded.read(grant.token)
         await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 5, 50, 400, 3000)))
         sure = grant.state in HELD

@@ -1,4 +1,5 @@
-"""Logs, whose readers must all see the same entries, and whose consumers must miss none unnoticed."""
+"""Workloads for logs. All readers must see the same entries, and no consumer may miss an entry without being
+told."""
 
 from __future__ import annotations
 
@@ -20,10 +21,10 @@ CONSUMERS: Final = 3
 
 
 class LogWorkload(Workload):
-    """Appends, reads and consumers that stop and go on.
+    """Appends, reads, and consumers that stop and resume.
 
     Indexes agree with real time. All calls see the same value at an index. A consumer gets each entry, in
-    order, and after a stop none behind the one that it got last.
+    order, and skips none when it resumes.
     """
 
     NAME = "log"
@@ -67,7 +68,7 @@ class LogWorkload(Workload):
             raise HistoryViolation(f"{self.name}: begins at {found[0].index}, though nothing was removed")
 
     def _gone(self, found: list[LogEntry]) -> set[int]:
-        """The indexes of entries that may be removed."""
+        """Returns the indexes of the entries that retention may have removed."""
         return set()
 
     def _see(self, entry: LogEntry) -> None:
@@ -87,7 +88,7 @@ class LogWorkload(Workload):
             self._see(LogEntry(index, value, 0))
 
     async def _consume(self, log: Log, runtime: Runtime) -> None:
-        """Reads as a consumer for a while. Others may do the same under its name."""
+        """Reads as a consumer for a while. Other callers may read under the same consumer name."""
         name = runtime.random.choice(list(self._wanted))
         most = runtime.random.choice((1, 5, 150))
 
@@ -133,7 +134,8 @@ class RetentionWorkload(LogWorkload):
             try:
                 async for entry in log.consume(name):
                     self._see(entry)
-                    # Another reader of that name may just have learned that, and saved where the log begins.
+                    # Another reader with the same consumer name may just have got EntriesMissed, and saved
+                    # the log's first index as its position.
                     if (
                         expected is not None
                         and entry.index > max(expected, self._wanted[name])

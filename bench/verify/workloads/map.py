@@ -33,7 +33,7 @@ class Registers(Protocol):
         """Sets a value if it still has that revision; returns whether it had."""
 
     async def entry(self, key: str) -> Entry | None:
-        """A value with its revision, or None."""
+        """Returns a value with its revision, or None if the key is absent."""
 
 
 class RegisterWorkload(Workload):
@@ -89,14 +89,15 @@ class RegisterWorkload(Workload):
             operation.is_void = True
 
     def _begin_write(self, runtime: Runtime, key: str, label: str) -> tuple[int, Operation]:
-        """A new value and the call that will write it."""
+        """Picks a new value and records the start of its write. Returns the value and the operation."""
         value = len(self._written) + 1
         operation = self._histories[key].begin(runtime, f"{label} {key} {value}", writes=True)
         self._written[value] = (key, operation)
         return value, operation
 
     async def _read(self, registers: Registers, runtime: Runtime, key: str) -> int | None:
-        """The entry's revision; 0: there is no entry; None: the call failed."""
+        """Reads an entry and returns its revision. Returns 0 if there is no entry, and None if the call
+        failed."""
         operation = self._histories[key].begin(runtime, f"read {key}", writes=False)
         entry = await complete(
             operation, runtime, lambda: registers.entry(key), lambda entry: entry.revision if entry else 0
@@ -179,7 +180,7 @@ class PresenceWorkload(Workload):
             found = [value async for value in members.values()]
             if not self._gone.intersection(found):
                 break
-            await runtime.sleep_ms(500)  # Sessions of clients that died lately have still to expire.
+            await runtime.sleep_ms(500)  # Wait for the sessions of recently dead clients to expire.
 
     def died(self, client: Openers) -> None:
         if client in self._names:

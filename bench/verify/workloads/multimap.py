@@ -14,8 +14,8 @@ from quorate.router.client.openers import Openers
 
 
 class MultimapWorkload(Workload):
-    """Values put to one key, each of them once, which keep the order of the calls. Other keys get every kind
-    of change, whose results only the checker judges. At the end all listings agree."""
+    """Puts unique values under one key, where they must keep the order of the calls. Other keys get every
+    kind of change, and only the checker judges those results. At the end all listings must agree."""
 
     NAME = "multimap"
     IS_RECORDED = True

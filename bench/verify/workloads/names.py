@@ -22,7 +22,7 @@ class _Named:
 
     def __init__(self) -> None:
         self.puts: dict[str, dict[int, Operation]] = {key: {} for key in KEYS}
-        """By key and value; no value is used twice."""
+        """The put operations, by key and then by value. No value is used twice."""
         self.deletions: list[Operation] = []
 
     def gone(self, put: Operation, before_ms: int) -> bool:
@@ -33,7 +33,7 @@ class _Named:
         )
 
     def may_be_gone(self, put: Operation, until_ms: int, but: Operation | None = None) -> bool:
-        """Whether a deletion other than ``but`` may have come after the put and before ``until_ms``."""
+        """Whether a deletion other than ``excluded`` may have come after the put and before ``until_ms``."""
         return any(
             one.begun_ms <= until_ms and (one.ended_ms is None or one.ended_ms >= put.begun_ms)
             for one in self.deletions
@@ -43,7 +43,7 @@ class _Named:
 
 class NamesWorkload(Workload):
     """Puts into and reads of maps that any caller may delete at any time. No read after a deletion returns an
-    entry from before it. An entry put after a deletion is there until the next one."""
+    entry from before it. An entry put after a deletion is there until the next deletion."""
 
     NAME = "names"
 

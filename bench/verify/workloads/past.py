@@ -27,7 +27,7 @@ from quorate.primitives.types.etcd.wire import (
 from quorate.router.client.openers import Openers
 
 LARGE_TURN: Final = 20
-"""The only turn that fills a large key space."""
+"""The number of the one call of this workload that fills a large key space."""
 
 
 async def _listed(handle: Any) -> list[Any]:
@@ -67,7 +67,7 @@ _METHODS: Final[dict[str, Callable[..., Any]]] = {
     "etcd range": lambda etcd, revision: etcd.range(revision=revision),
     "etcd size": lambda etcd, revision: etcd.size(revision=revision),
 }
-"""Operations of histories that are more than a method with positional arguments."""
+"""Implements the recorded operations that are not simply a handle's method with positional arguments."""
 
 
 class _Object:
@@ -79,7 +79,7 @@ class _Object:
         self.runtime: Final = runtime
 
     async def call(self, op: str, *args: Any, limit_ms: int | None = None) -> Any:
-        """Returns the result, or None if the call failed."""
+        """Makes and records the call. Returns its result, or None if it failed."""
         call = partial(self._result, op, args)
         if isinstance(self._client, RecordingClient):
             call = partial(self._client.record, self._handle.NAME, self._handle.name, op, list(args), call)
@@ -91,7 +91,8 @@ class _Object:
             await self.call(*call, limit_ms=self.runtime.random.choice(LIMITS_MS))
 
     async def _result(self, op: str, args: tuple[Any, ...]) -> Any:
-        """Turns refusals into results, because the checker does not judge failed calls."""
+        """Runs the operation and returns its result. Turns refusals into results, because the checker does
+        not judge failed calls."""
         method = _METHODS.get(f"{self._handle.NAME} {op}") or getattr(type(self._handle), op)
         try:
             made = method(self._handle, *args)
@@ -99,7 +100,7 @@ class _Object:
         except CommandRefused:
             return "refused"
         except Compacted as error:
-            if op in ("listed", "transact"):  # These name no revision.
+            if op in ("listed", "transact"):  # These operations take no revision argument.
                 raise OutcomeUnknown("a compaction has overtaken the call") from error
             return "compacted"
 
@@ -161,7 +162,7 @@ async def _large_etcd(etcd: _Object) -> None:
             return
 
     async def compact() -> None:
-        for _ in range(3):  # It is refused until the removal has made that revision.
+        for _ in range(3):  # Compaction is refused until the removal creates that revision.
             if await etcd.call("compact", last.revision + 1) != "refused":
                 return
 
@@ -174,7 +175,7 @@ _SCRIPTS: Final = (("etcd", _etcd), ("kv", _kv), ("log", _log), ("tree", _tree))
 
 
 class PastWorkload(ScriptedWorkload):
-    """Goes through the types, with a few callers on each new object. Only the checker judges the results.
+    """Cycles through the types, with a few callers on each new object. Only the checker judges the results.
 
     It leaves out etcd's large transactions where there is no event loop, as in ``quorate simulate``.
     """

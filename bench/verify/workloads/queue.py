@@ -24,13 +24,14 @@ class _Element:
     def __init__(self, begun_ms: int) -> None:
         self.begun_ms = begun_ms
         self.offered_ms: int | None = None
-        """When its offer was acknowledged; None: it was not."""
+        """When the element's offer was acknowledged, or None if it was not."""
         self.taken = False
 
 
 class QueueWorkload(Workload):
-    """Elements offered, polled and taken. Each is delivered at most once, and the rest is in the order of the
-    offers. Elements may only be missing if a call of unknown outcome can have taken them."""
+    """Elements offered, polled and taken. Each is delivered at most once, and the elements left at the end
+    are in the order of their offers. Elements may only be missing if a call of unknown outcome can have taken
+    them."""
 
     NAME = "queue"
     IS_RECORDED = True
@@ -42,12 +43,12 @@ class QueueWorkload(Workload):
         super().__init__(name)
         self.delivered = 0
         self.missing = 0
-        """Elements that were offered and never delivered; known at the end."""
+        """How many elements were offered and never delivered. Set by the final check."""
         self._elements: dict[int, _Element] = {}
         self._void: set[int] = set()
         """Elements whose offers were refused."""
         self._open = 0
-        """Calls under way, or of unknown outcome, that may have taken an element."""
+        """How many calls may have taken an element: those in progress and those of unknown outcome."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         if runtime.random.randrange(9) < 5:
@@ -148,7 +149,8 @@ class BoundedQueueWorkload(QueueWorkload):
 
     NAME = "bounded"
     TAKE_LIMITS_MS = (2000, 10_000)
-    """Long, because each cancelled call may have made room, which weakens the checks."""
+    """The timeouts are long, because each cancelled take may have made room in the queue, which weakens the
+    checks."""
 
     def __init__(self, name: str = "places", *, capacity: int = 5) -> None:
         super().__init__(name)

@@ -1,4 +1,4 @@
-"""A read-write lock, which guards a number that writers change and readers look at."""
+"""A read-write lock, which guards a number that writers change and readers read."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from quorate.router.client.openers import Openers
 
 
 class ReadWriteLockWorkload(LockWorkload):
-    """Two of three callers read a number while they hold the lock, and it must not change meanwhile. The
-    others raise it by one. Some of them keep the lock for reading."""
+    """Two in three callers hold the lock for reading, and the guarded number must not change meanwhile. The
+    others hold it for writing and increment the number. Some writers then downgrade to a read lock."""
 
     NAME = "read_write_lock"
 
@@ -35,7 +35,7 @@ class ReadWriteLockWorkload(LockWorkload):
         return grant
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        self._asked = 2  # The next one writes.
+        self._asked = 2  # Makes the next request ask for the write lock.
         await super().finish(client, runtime)
         holders = [holder async for holder in client.read_write_lock(self.name).holders()]
         if holders:
@@ -54,11 +54,12 @@ class ReadWriteLockWorkload(LockWorkload):
             await super()._work(grant, runtime)
             if runtime.random.randrange(2):
                 return
-            # From the call on, readers may get the lock.
+            # Readers may get the lock as soon as the downgrade starts.
             del self._writers[grant.token]
             if not await attempt(runtime, None, cast(WriteGrant, grant).downgrade):
                 return
-        # From now on the number refuses earlier writers that do not know that they have lost the lock.
+        # This read makes the fenced number reject earlier writers that have not noticed that they lost the
+        # lock.
         self.guarded.read(grant.token)
         before = self.guarded.number
         await runtime.sleep_ms(runtime.random.choice((0, 5, 50, 400, 3000)))

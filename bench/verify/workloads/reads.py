@@ -1,4 +1,4 @@
-"""Reads at every level. A client must never read state older than what it has already seen."""
+"""Reads at every consistency level. A client must never read state older than what it has already seen."""
 
 from __future__ import annotations
 
@@ -21,18 +21,20 @@ HANDED_MAX: Final = 50
 
 
 class Handed(NamedTuple):
-    """A position that a client handed over, and the revisions that it had seen by then, by key."""
+    """A position that a client shared for causal reads, and the revisions that it had seen by then, by
+    key."""
 
     position: Position
     seen: dict[str, int]
 
 
 class ReadWorkload(Workload):
-    """Puts and reads of a few entries, at all levels. An answer must include
+    """Puts and reads of a few entries, at all consistency levels. An answer must include
 
     - at every level, all that earlier calls of its client returned;
-    - causal: all that the client which handed over the position had seen by then;
-    - stale: all puts that ended ``max_age`` before the query began; linearizable: before it began.
+    - causal: everything that the position's source client had seen by then;
+    - stale: all puts that ended ``max_age`` before the query began; linearizable: all that ended before it
+      began.
     """
 
     NAME = "reads"
@@ -41,11 +43,11 @@ class ReadWorkload(Workload):
     def __init__(self, name: str = "read", *, keys: int = 6) -> None:
         super().__init__(name)
         self.reads = 0
-        """Answers that were checked."""
+        """How many read results were checked."""
         self._keys = [f"k{number}" for number in range(keys)]
         self._seen: dict[Openers, dict[str, int]] = {}
         self._put: dict[str, list[tuple[int, int]]] = {key: [] for key in self._keys}
-        """By key, the end and revision of each acknowledged put, in the order of their ends."""
+        """By key: the end time and revision of each acknowledged put, ordered by end time."""
         self._handed: list[Handed] = []
         self._values = 0
 
@@ -97,7 +99,7 @@ class ReadWorkload(Workload):
             self._learn(client, key, revision)
 
     async def _hand(self, client: Openers, entries: Map, runtime: Runtime) -> None:
-        """Hands over the client's position, for causal reads by others."""
+        """Publishes the client's position, so that other callers can use it for causal reads."""
         seen = dict(self._seen.get(client, {}))
         position = await _within(runtime, entries.position)
         if position is not None:
@@ -133,5 +135,6 @@ class ReadWorkload(Workload):
 
 
 async def _within(runtime: Runtime, call: Callable[[], Awaitable[T]]) -> T | None:
-    """The result, or None if the call failed as calls may under faults."""
+    """Makes the call with a random timeout. Returns its result, or None if it failed in a way that faults can
+    explain."""
     return await attempt(runtime, runtime.random.choice(LIMITS_MS), call)

@@ -28,18 +28,21 @@ _LEVELS: Final = {
     Read.STALE: "stale",
     Read.CAUSAL: "sequential",
 }
-"""A causal read is at least a sequential one."""
+"""The name of each consistency level in a history. A causal read is at least sequential, so it is recorded as
+that."""
 _SINGLE: Final = {"add_all": "add", "discard_all": "remove"}
-"""Methods of a set that take a list: with one element they are recorded as the operation on it."""
+"""Maps set methods that take a list to the single-element operation that a call with one element is recorded
+as."""
 _OTHER_NAMES: Final = {"stand": "campaign"}
-"""Methods that a history names otherwise."""
+"""Methods whose operation has a different name in a history."""
 
 Granted = Callable[[Held, str, str], None]
-"""Gets a grant, its kind and the name of its object."""
+"""A callback that receives a new grant, its kind and the name of its object."""
 
 
 def spoken(line: str) -> tuple[str, str] | None:
-    """A line of a history in words: the process, and what it asked or got; None for other lines."""
+    """Returns the process of a history line, and a description of its call or result. Returns None for a line
+    that is neither."""
     event = json.loads(line)
     kind = event.get("type")
     if kind == "invoke":
@@ -56,10 +59,10 @@ def spoken(line: str) -> tuple[str, str] | None:
 
 
 class RecordingClient(Openers):
-    """Opens handles like another client, through its ``port``, and records their calls.
+    """Opens handles through the ``port`` of an existing client, and records their calls.
 
-    ``names`` are the objects to record; each covers names that continue it with ``/``. Every change of a
-    recorded object must be recorded, so other clients must record theirs in the same history.
+    ``names`` are the objects to record; a name also covers every name that starts with it and ``/``. Every
+    change of a recorded object must be recorded, so other clients must record theirs in the same history.
 
     ``granted`` is called with each lock or leadership. It must call :meth:`Recorder.expire` before the lease
     of the grant can be lost.
@@ -89,8 +92,9 @@ class RecordingClient(Openers):
         return self.recorded(handle, options.get("permits"))
 
     def recorded(self, handle: Handle, permits: int | None = None) -> Handle:
-        """The handle, or one in its place that records its calls. ``permits``: those that a semaphore is
-        created with. Primitives that are co-located are one object, whose workload calls :meth:`record`."""
+        """Returns a recording wrapper for the handle, or the handle itself if its name is not recorded.
+        ``permits`` is the initial size of a semaphore. Co-located primitives are not wrapped: they count as
+        one object, whose workload calls :meth:`record`."""
         if handle.name.partition("/")[0] not in self._names or handle.together is not None:
             return handle
         return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
@@ -143,7 +147,7 @@ class RecordingClient(Openers):
         return result
 
     def watched(self, kind: str, name: str, watch: Watch) -> _RecordedWatch:
-        """The watch, recording its events."""
+        """Returns a wrapper for the watch that records its events."""
         self._watches += 1
         return _RecordedWatch(self, kind, name, watch, f"{self._client}.w{self._watches}")
 
@@ -170,7 +174,7 @@ class _RecordedHandle:
         self._client = client
         self._handle = handle
         self._more = more
-        """Fields of each call."""
+        """Extra fields to record with each call."""
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._handle, name)
@@ -197,7 +201,7 @@ class _RecordedHandle:
     def _watch(self, *args: Any, **options: Any) -> Any:
         watch = self._handle.watch(*args, **options)
         if args or {"key", "prefix", "initial"} & options.keys():
-            return watch  # Histories have no words for these.
+            return watch  # The history format cannot express these arguments, so the watch is not recorded.
         return self._client.watched(BY_TYPE[self._handle.NAME].name, self._handle.name, watch)
 
     def __aiter__(self) -> Any:
@@ -205,7 +209,7 @@ class _RecordedHandle:
 
 
 class _RecordedSide:
-    """One side of a read-write lock, which records what it acquires."""
+    """The read or write side of a read-write lock, wrapped to record its acquisitions."""
 
     def __init__(self, client: RecordingClient, name: str, op: str, side: Any) -> None:
         self._client = client
@@ -278,10 +282,11 @@ class _RecordedGrant:
         return await self._end("downgrade", cast(WriteGrant, self._grant).downgrade)
 
     async def _end(self, op: str, call: Callable[[], Awaitable[bool]]) -> bool:
-        """Makes a call that gives the grant back, or a part of it.
+        """Makes and records a call that releases or downgrades the grant.
 
-        False for a grant that was still held when this began has two explanations: the call took effect and
-        its answer was lost, or the lease was lost first. So its outcome is recorded as unknown.
+        If the grant was held at the start and the call returns False, there are two explanations: the call
+        took effect and its answer was lost, or the lease was lost first. So its outcome is recorded as
+        unknown.
         """
         was_held = self._grant.state in (LeaseState.CONNECTED, LeaseState.SUSPENDED)
 

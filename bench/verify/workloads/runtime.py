@@ -14,7 +14,7 @@ class TimeLimit(Exception):
 
 
 class Runtime(Protocol):
-    """Time, randomness and concurrency for one caller: simulated ones, or those of trio."""
+    """Provides time, randomness and concurrency to one caller, either from the simulator or from trio."""
 
     has_blocks: bool
     """Whether ``async with grant:`` works, which needs an event loop."""
@@ -24,18 +24,18 @@ class Runtime(Protocol):
         """The caller's own source of randomness."""
 
     def now_ms(self) -> int:
-        """True time, the same for all callers."""
+        """Returns the true time in milliseconds, which is the same for all callers."""
 
     async def sleep_ms(self, delay_ms: int) -> None:
         """Sleeps."""
 
     async def within(self, limit_ms: int, call: Callable[[], Awaitable[T]]) -> T:
-        """The result of ``call``; after ``limit_ms`` it is cancelled, and TimeLimit raised."""
+        """Returns the result of ``call``. After ``limit_ms`` it cancels the call and raises TimeLimit."""
 
     async def together(self, calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
         """Makes the calls concurrently; returns when all have ended."""
 
 
 async def within(runtime: Runtime, limit_ms: int | None, call: Callable[[], Awaitable[T]]) -> T:
-    """The result of ``call``; ``limit_ms`` None: without a timeout."""
+    """Returns the result of ``call``, or raises TimeLimit after ``limit_ms``. None means no timeout."""
     return await (call() if limit_ms is None else runtime.within(limit_ms, call))

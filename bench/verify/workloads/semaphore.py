@@ -1,4 +1,4 @@
-"""A semaphore, whose permits are never more than its largest size."""
+"""A semaphore workload: the permits held must never exceed the semaphore's largest size."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from quorate.primitives.types.semaphore.handle import Permit, Semaphore
 from quorate.router.client.openers import Openers
 
 SIZES: Final = (3, 4, 5)
-"""The numbers of all permits that callers choose from; the first is that of the creation."""
+"""The sizes that callers resize the semaphore to. It is created with the first."""
 
 
 class SemaphoreWorkload(LockWorkload):
-    """Callers take one to three permits for a while. Some change the number of all, or ask how many are
+    """Callers hold one to three permits for a while. Some resize the semaphore, or ask how many permits are
     free."""
 
     NAME = "semaphore"

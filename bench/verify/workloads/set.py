@@ -14,18 +14,18 @@ from quorate.router.client.openers import Openers
 
 @dataclass(slots=True)
 class _Known:
-    """How the calls on one element ended."""
+    """Counts the outcomes of the calls on one element."""
 
     added: int = 0
-    """Calls that added it, by their result."""
+    """How many calls reported that they added the element."""
     removed: int = 0
     perhaps_added: int = 0
-    """Calls under way, or of unknown outcome, that may add it."""
+    """How many calls may have added the element: those in progress and those of unknown outcome."""
     perhaps_removed: int = 0
 
 
 class SetWorkload(Workload):
-    """Additions and removals of a few elements. Those of one element that changed the set must alternate."""
+    """Adds and removes a few elements. For each element, successful additions and removals must alternate."""
 
     NAME = "set"
     IS_RECORDED = True
@@ -47,7 +47,8 @@ class SetWorkload(Workload):
                 return bool(await (of.add_all if adds else of.discard_all)([element]))
             return await (of.add if adds else of.remove)(element)
 
-        # Counted before the call: a client that dies in it cannot count it afterwards.
+        # Count the call before making it, because a client that dies during the call cannot count it
+        # afterwards.
         known.perhaps_added += adds
         known.perhaps_removed += not adds
         done = False

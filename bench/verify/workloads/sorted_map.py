@@ -12,14 +12,15 @@ from quorate.primitives.types.sorted_map.handle import SortedMap
 from quorate.router.client.openers import Openers
 
 ENDS: Final = {"first": False, "last": True, "pop_first": False, "pop_last": True}
-"""Calls that return one end, and whether it is the last."""
+"""Maps each method that returns the first or last entry to whether it returns the last."""
 NEIGHBOURS: Final = {
     "floor": lambda found, key: found <= key,
     "ceiling": lambda found, key: found >= key,
     "lower": lambda found, key: found < key,
     "higher": lambda found, key: found > key,
 }
-"""The condition that a neighbour must meet."""
+"""For each neighbour search: the condition that the returned key must meet, relative to the key searched
+for."""
 
 
 class SortedMapWorkload(Workload):
@@ -33,9 +34,9 @@ class SortedMapWorkload(Workload):
         super().__init__(name)
         self._keys: Final = [f"k{number}" for number in range(keys)]
         self._written: dict[int, str] = {}
-        """By value: its key."""
+        """The key under which each value was written."""
         self._popped: dict[int, int] = {}
-        """By value: when the call that popped it had ended."""
+        """By value: the time at which the call that popped it ended."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries = client.sorted_map(self.name)

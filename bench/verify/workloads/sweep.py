@@ -1,12 +1,13 @@
 """Operations that the types' own workloads leave out, because they make long histories too hard to judge.
 
 ``tests/unit/bench/verify/test_operations_covered.py`` fails for an operation that no recorded call sends. To
-cover one, add it to its type's model and to a script here. No seed draws this workload, so kept seeds still
-replay the same runs; name it with ``--workloads sweep``.
+cover such an operation, add it to its type's model and to a script here. Seeds never choose this workload at
+random, so saved seeds still replay the same runs; select it with ``--workloads sweep``.
 
 Calls that wait or hold something belong in ``sweep_holds.py``, with a model built on ``checker/staged.py``.
 ``past.py`` covers leases, compaction and listings. ``quorate simulate`` leaves out the parts of both that
-need an event loop: blocks of terms, and large etcd transactions. ``streams`` and ``processes`` run them.
+need an event loop: ``async with`` blocks on election terms, and large etcd transactions. ``streams`` and
+``processes`` run them.
 """
 
 from __future__ import annotations
@@ -29,11 +30,12 @@ from quorate.router.client.openers import Openers
 TURNS: Final = 3
 """How many scripts run on one object."""
 TTL_SECONDS: Final = 7 * 86_400
-"""Outlasts every run."""
+"""A TTL long enough that nothing expires during a run."""
 
 
 def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
-    """Types, each with calls as (method, argument, …). No other turn has the number ``n``."""
+    """Returns pairs of a type name and its script, a list of calls as (method, argument, …). ``n`` is a
+    number unique to this turn, and is used as a value."""
     key, keys, few = random.choice("aab"), random.sample("abc", 2), random.randrange(3)
     whole: list[tuple[Any, ...]] = [("size",), ("clear",)]
     of_map = [
@@ -114,7 +116,7 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
 
 
 class SweepWorkload(ScriptedWorkload):
-    """Goes through the types. A few callers shuffle a script and run it on one new object.
+    """Cycles through the types. For each, a few callers shuffle its script and run it on the same new object.
 
     The object is pinned and small, so calls on all its keys are atomic. Only the checker judges the results.
     """
@@ -144,7 +146,7 @@ class SweepWorkload(ScriptedWorkload):
 
 
 async def listing(handle: Any) -> list[Any]:
-    """The events by which a new watch lists the existing items."""
+    """Opens a watch and returns the initial events, which list the existing items."""
     found = []
     async with handle.watch(initial=True, progress=True) as events:
         while (event := await anext(events)).kind != "progress":
@@ -162,7 +164,7 @@ async def _listed(handle: Any) -> Any:
 
 
 async def result_of(method: Any, args: list[Any]) -> Any:
-    """Calls a method, and returns its result as histories have it."""
+    """Calls a method, and returns its result in the form that histories store."""
     made = method(*args)
     if isinstance(made, AsyncIterable):
         return [item async for item in made]
@@ -179,4 +181,4 @@ async def _check(handle: Any, key: str, revision: int) -> Any:
 
 
 _INDIRECT: Final[dict[str, Any]] = {"check": _check, "listed": _listed, "keeping": _keeping}
-"""Calls that are no methods of a handle, or that need keyword arguments."""
+"""Implements the script calls that are not methods of a handle, or that need keyword arguments."""

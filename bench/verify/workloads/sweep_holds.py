@@ -22,7 +22,7 @@ from quorate.router.client.openers import Openers
 TURNS: Final = 2
 """How many scripts run on one object."""
 LIMITS_MS: Final = (200, 2000, 2000, 5000, 5000)
-"""Each call has a limit, because the partner that it waits for may have given up."""
+"""Possible timeouts. Every call has one, because the partner that it waits for may have given up."""
 
 Script = Callable[["_Turn", Any], Awaitable[None]]
 
@@ -32,7 +32,7 @@ class _Unknown(Exception):
 
 
 class _Turn:
-    """Runs one script, records its calls, and releases what it leaves."""
+    """Runs one script, records its calls, and releases the grants that the script still holds at the end."""
 
     def __init__(self, client: Openers, runtime: Runtime, kind: str, name: str, label: str) -> None:
         self._client: Final = client
@@ -42,7 +42,7 @@ class _Turn:
         self.runtime: Final = runtime
         self.random: Final = runtime.random
         self.label: Final = label
-        """No other turn has it."""
+        """A label unique to this turn, which scripts use as a value."""
 
     async def run(self, script: Script, handle: Any) -> None:
         with suppress(_Unknown):
@@ -70,8 +70,8 @@ class _Turn:
         return await self.record(op, shown, partial(result_of, method, list(args)), *under)
 
     async def record(self, op: str, args: list[Any], call: Callable[[], Awaitable[Any]], *under: Held) -> Any:
-        """Makes a call that depends on the grants ``under``. A call that fails counts as unknown, because
-        others may have seen it wait."""
+        """Makes and records a call that is valid only while ``grants`` are held. A call that fails counts as
+        unknown, because other callers may have seen it wait."""
         results: list[Any] = []
 
         async def make() -> None:
@@ -105,7 +105,8 @@ def _named(held: Held) -> list[int]:
 
 
 def _has_lost_lease(held: Held) -> bool:
-    return held._lease.state == LeaseState.LOST  # Its own state hides that after a release.
+    # Checks the lease, because after a release the grant's own state hides the loss.
+    return held._lease.state == LeaseState.LOST
 
 
 async def _lock(turn: _Turn, lock: Any) -> None:
@@ -240,7 +241,8 @@ _SCRIPTS: Final[list[tuple[str, dict[str, Any], Script]]] = [
 
 
 class SweepHoldsWorkload(ScriptedWorkload):
-    """Goes through the scripts. Two callers run each on one new object. Only the checker judges them."""
+    """Cycles through the scripts. Two callers run each script on the same new object. Only the checker judges
+    the results."""
 
     NAME = "sweep_holds"
 

@@ -1,4 +1,5 @@
-"""Keys of a map that is deleted and created again. The map's partitions lie in other groups each time."""
+"""Keys of a map that is deleted and created again. Each time, its partitions are placed in different Raft
+groups."""
 
 from __future__ import annotations
 
@@ -17,14 +18,14 @@ KEYS: Final = ("a", "b", "c")
 
 class TokensWorkload(Workload):
     """Puts, locks and deletions. The fencing tokens of a key's lock and the revisions of its entry only grow,
-    also over deletions."""
+    even across deletions of the map."""
 
     NAME = "tokens"
 
     def __init__(self, name: str = "fenced") -> None:
         super().__init__(name)
         self.deleted = 0
-        """Deletions of a map that existed."""
+        """How many deletions found the map existing."""
         self._histories: Final = {key: History() for key in KEYS}
 
     async def call(self, client: Openers, runtime: Runtime) -> None:

@@ -18,7 +18,7 @@ from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 
 Spelled = list[Any]
-"""A step as a history has it: kind, name, operation and arguments."""
+"""A transaction step as a history stores it: kind, name, operation and arguments."""
 
 STOCK: Final = ("counter", "stock")
 STATE: Final = ("register", "state")
@@ -26,11 +26,12 @@ ORDERS: Final = ("map", "orders")
 TAGS: Final = ("set", "tags")
 JOBS: Final = ("queue", "jobs")
 MAIL: Final = ("queue", "mail")
-"""Callers wait at this queue. They get an element before the next step runs, so steps only offer to it."""
+"""The queue on which callers block. A blocked caller gets an offered element before the transaction's next
+step runs, so steps only offer to this queue."""
 AUDIT: Final = ("log", "audit")
 KEYS: Final = ("a", "b", "c")
 LIMITS_MS: Final = (None, None, None, None, None, 5, 20, 200, 2000)
-"""Timeouts of transactions. The short ones cancel some while they are on their way."""
+"""Timeouts of transactions. The short ones cancel some transactions in flight."""
 WAIT_MS: Final = 1000
 """How long a caller waits for mail, or watches."""
 WAITING_MAX: Final = 2
@@ -51,11 +52,11 @@ class TransactionWorkload(Workload):
     def __init__(self, name: str = "transactions") -> None:
         super().__init__(name)
         self.counts: Final[Counter[str]] = Counter()
-        """How often each thing happened that the workload is there for."""
+        """Counts the situations that this workload is meant to produce, by description."""
         self._values = 0
         self._waiting = 0
         self._seen: Final[dict[tuple[str, ...], Any]] = {}
-        """The last known values, which let conditions hold often."""
+        """The last known values. Conditional steps expect them, so that their conditions often hold."""
         self._puts: Final[dict[int, list[str]]] = {}
         """By revision, the values that an acknowledged call put into the map, in the order of its steps."""
         self._void: Final[set[str]] = set()
@@ -88,7 +89,8 @@ class TransactionWorkload(Workload):
         for queue in (JOBS, MAIL):
             while (await self._make(client, "call", [[*queue, "poll"]])).results[0] is not None:
                 pass
-        await self._make(client, "read", [[*AUDIT, "size"]])  # Tells the checker that no more took effect.
+        # Shows the checker that no further transaction took effect.
+        await self._make(client, "read", [[*AUDIT, "size"]])
         for events in self._watched:
             self._judge(events)
 
@@ -104,10 +106,10 @@ class TransactionWorkload(Workload):
             draw, key = random.randrange(12), random.choice(KEYS)
             if draw < 2:
                 steps.append(random.choice(_reads()))
-            elif draw == 2:  # The condition holds only if the step sees the one before it.
+            elif draw == 2:  # The compare-and-set succeeds only if it sees the put just before it.
                 first = self._fresh()
                 steps += [*ORDERS, "put", key, first], [*ORDERS, "compare_and_set", key, first, self._fresh()]
-            elif draw == 3:  # An error if the entry is a text.
+            elif draw == 3:  # Fails if the entry holds a string.
                 steps.append([*ORDERS, "increment", key])
             elif draw == 4:
                 steps.append([*MAIL, "offer", self._fresh()])
@@ -139,7 +141,7 @@ class TransactionWorkload(Workload):
     # --- Calls ----------------------------------------------------------------------------------------
 
     async def _make(self, client: Openers, op: str, steps: list[Spelled]) -> Outcome:
-        """Makes a call, and records it if the client records."""
+        """Runs the steps as one call, and records it if the client is a recording client."""
 
         async def make() -> Outcome:
             return await _send(Together(client, self.name), steps, alone=op != "transact" and len(steps) == 1)
@@ -180,7 +182,8 @@ class TransactionWorkload(Workload):
             self._waiting -= 1
 
     async def _watch(self, client: Openers, random: Random) -> None:
-        """Watches the map until it is cancelled. It often resumes, also between the events of a revision."""
+        """Watches the map until it is cancelled. It often closes the watch and resumes, even between two
+        events of one revision."""
         events: list[tuple[int, str]] = []
         self._watched.append(events)
         orders, position = Together(client, self.name).map(ORDERS[1]), None
@@ -223,7 +226,7 @@ def _reads() -> list[Spelled]:
 
 
 async def _send(shop: Together, steps: list[Spelled], *, alone: bool) -> Outcome:
-    """Makes a transaction, or the call of its only step."""
+    """Runs the steps as a transaction. With ``alone``, makes the only step as a plain call instead."""
     names = dict.fromkeys((kind, name) for kind, name, *_ in steps)
     handles = {name: shop.open("value" if kind == STATE[0] else kind, name) for kind, name in names}
     calls = [step(getattr(handles[name], op), *args) for _, name, op, *args in steps]

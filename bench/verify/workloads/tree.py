@@ -13,7 +13,7 @@ PATHS: Final = ("/a", "/a/b", "/a/b/c", "/a/d", "/e")
 
 
 class TreeWorkload(Workload):
-    """Nodes created, set and removed, alone and with those above or below. Each value is written once."""
+    """Creates, sets and removes nodes, singly or recursively. Each value is written once."""
 
     NAME = "tree"
     IS_RECORDED = True
@@ -21,7 +21,7 @@ class TreeWorkload(Workload):
     def __init__(self, name: str = "nodes") -> None:
         super().__init__(name)
         self._written: dict[int, str] = {}
-        """By value: its path."""
+        """The path to which each value was written."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         tree, random = client.tree(self.name), runtime.random

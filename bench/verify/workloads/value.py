@@ -9,7 +9,7 @@ from quorate.router.client.openers import Openers
 
 
 class _Values:
-    """Registers that are values: each is a primitive of its own."""
+    """Implements ``Registers`` with a separate value primitive for each key."""
 
     def __init__(self, client: Openers, name: str) -> None:
         self._client = client

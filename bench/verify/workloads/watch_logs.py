@@ -1,4 +1,4 @@
-"""Logs of a map's events, each continued by one watch after the other.
+"""Logs of a map's events. Each log is filled by a series of watches, one after the other.
 
 Each watch resumes at the position where the last one ended, from any client and any node. Every log must have
 every change of the map, once and in order.
@@ -26,11 +26,12 @@ from quorate.primitives.wire.position import Position
 from quorate.router.client.openers import Openers
 
 AT_ONCE_MS: Final = 1
-"""Enough for an event that is already in the watch's buffer."""
+"""A timeout just long enough to read an event that is already in the watch's buffer."""
 
 
 def _is_current(events: Watch) -> bool:
-    """Whether all partitions have caught up. From then on, calls return only after their events."""
+    """Whether the watch has caught up in all partitions. From then on, a write returns only after its event
+    has arrived."""
     port: Any = events._stream
     return bool(port._watch.streams) and all(stream.delays_answers for stream in port._watch.streams)
 
@@ -43,14 +44,14 @@ class WatchLog:
     def __init__(self) -> None:
         self.events: list[Event] = []
         self.start: Position | None = None
-        """Where the log begins; None: with the map's first event."""
+        """The position at which the log begins, or None if it begins with the map's first event."""
         self.position: Position | None = None
-        """After the last event; None: no watch has begun."""
+        """The position after the last event, or None if no watch has started yet."""
         self.user: Openers | None = None
-        """The client whose watch continues it at present."""
+        """The client whose watch is currently appending to this log, if any."""
 
     def begins(self, partition: int) -> int:
-        """The log has the partition's events above this revision."""
+        """Returns the revision after which the log has the partition's events."""
         return 0 if self.start is None else self.start.revision(partition)
 
 
@@ -68,7 +69,8 @@ class WatchLogWorkload(Workload):
         self._history = History()
         self._keys = [f"k{number}" for number in range(self.KEYS)]
         self._written: list[tuple[str, Operation]] = []
-        """For each value, which begins with its number, from 1: its key, and the call that writes it."""
+        """The key and the write operation of each value. A value starts with its number, and value 1 is at
+        index 0."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         free = [log for log in self._logs if log.user is None]
@@ -107,14 +109,14 @@ class WatchLogWorkload(Workload):
         return client.map(self.name, partitions=self._partitions)
 
     def _begin(self, runtime: Runtime, key: str) -> tuple[str, Operation]:
-        """A new value and the call that will write it."""
+        """Picks a new value and records the start of its write. Returns the value and the operation."""
         number = len(self._written) + 1
         operation = self._history.begin(runtime, f"put {key} {number}", writes=True)
         self._written.append((key, operation))
         return f"{number} " + "." * runtime.random.choice((0, 0, 1500)), operation
 
     async def _put(self, entries: Map, runtime: Runtime, key: str) -> int | None:
-        """The change's revision; None: unknown."""
+        """Puts a new value and returns its revision, or None if the call failed."""
         value, operation = self._begin(runtime, key)
         ttl = runtime.random.choice((None, None, 0.5))
         limit_ms = runtime.random.choice(LIMITS_MS)
@@ -137,7 +139,7 @@ class WatchLogWorkload(Workload):
     # --- Watchers -------------------------------------------------------------------------------------------
 
     async def _watch(self, client: Openers, runtime: Runtime, log: WatchLog) -> None:
-        """Continues the log for a while."""
+        """Watches the map for a while from the log's position, and appends the events to the log."""
         log.user = client
         entries = self._map(client)
         try:
@@ -171,7 +173,7 @@ class WatchLogWorkload(Workload):
         return event
 
     async def _see(self, runtime: Runtime, log: WatchLog, events: Watch, revision: int | None) -> None:
-        """Checks that a change that was answered has its event in the buffer."""
+        """Checks that the event of an acknowledged put is already in the watch's buffer."""
         while revision is not None:
             event = await self._take(runtime, log, events, AT_ONCE_MS)
             if event is None:
@@ -180,7 +182,7 @@ class WatchLogWorkload(Workload):
                 return
 
     async def _read_up(self, client: Openers, runtime: Runtime, log: WatchLog, last: dict[str, str]) -> None:
-        """Continues the log to its end, with as many watches as needed."""
+        """Appends events to the log until it has all the final values, with as many watches as needed."""
         missing = set(last.values())
         while missing:
             try:
@@ -203,7 +205,7 @@ class WatchLogWorkload(Workload):
             self._judge_whole(whole)
 
     def _judge_partition(self, partition: int, logs: list[WatchLog]) -> None:
-        """All logs have the same events, each from where it begins."""
+        """Checks that all logs have the same events for the partition, each from its own start."""
         longest = min(logs, key=lambda log: log.begins(partition))
         everything = [event for event in longest.events if event.partition == partition]
         for before, event in pairwise(everything):
@@ -220,8 +222,8 @@ class WatchLogWorkload(Workload):
                 )
 
     def _judge_whole(self, log: WatchLog) -> None:
-        """Checks a log from the map's first event: each event names the value that it replaced, and every
-        acknowledged change is there at its revision."""
+        """Checks a log that starts at the map's first event: each event names the value that it replaced, and
+        every acknowledged change is there at its revision."""
         held: dict[str, tuple[str, int]] = {}
         revisions: dict[int, int] = {}
         for event in log.events:
@@ -250,7 +252,7 @@ class WatchLogWorkload(Workload):
 
 
 class PinnedWatchLogWorkload(WatchLogWorkload):
-    """The same with a map of one partition, which is sometimes cleared."""
+    """A watch-log workload on a map with a single partition, which is sometimes cleared."""
 
     NAME = "watch-log-pinned"
 

@@ -18,7 +18,7 @@ WATCHERS_MAX: Final = 4
 LIMITS_MS: Final = (100, 1000, 4000)
 BUFFERS: Final = (64 * 1024, 4 << 20)
 Place = tuple[int, int]
-"""Partition and revision. Each command of this workload makes one event."""
+"""Identifies an event by partition and revision. Each command of this workload produces one event."""
 
 
 class Watcher:
@@ -27,15 +27,16 @@ class Watcher:
     def __init__(self, number: int) -> None:
         self.number: Final = number
         self.client: Openers | None = None
-        """The client that runs it at present."""
+        """The client that is currently running this watcher, if any."""
         self.start: Position | None = None
-        """Where it began; None: before the first event, or it has not begun."""
+        """The position at which the watcher started. None if it started before the first event, or has not
+        started."""
         self.position: Position | None = None
         self.received: dict[Place, Event] = {}
         self.last: dict[int, int] = {}
 
     def take(self, event: Event) -> None:
-        """Notes an event. Raises HistoryViolation if it is a duplicate or out of order."""
+        """Records an event. Raises HistoryViolation if it is a duplicate or out of order."""
         if event.kind == "progress":
             return
         if event.revision <= self.last.get(event.partition, -1):
@@ -46,7 +47,7 @@ class Watcher:
         self.received[event.partition, event.revision] = event
 
     def covers(self, place: Place) -> bool:
-        """Whether the place is between the watcher's beginning and its position."""
+        """Whether the event lies between the watcher's start and its current position."""
         partition, revision = place
         if self.position is None or self.position.revision(partition) < revision:
             return False
@@ -62,7 +63,7 @@ class WatchWorkload(Workload):
     def __init__(self, name: str = "watched", *, keys: int = 8) -> None:
         super().__init__(name)
         self.events = 0
-        """Events delivered to watchers."""
+        """How many events were delivered to watchers."""
         self._keys = [f"k{number}" for number in range(keys)]
         self._watchers: list[Watcher] = []
         self._put: dict[int, tuple[str, int]] = {}
@@ -110,18 +111,18 @@ class WatchWorkload(Workload):
             self._put[value] = key, revision
 
     async def _watch(self, watcher: Watcher, entries: Map, runtime: Runtime, until: Position | None) -> None:
-        """Runs the watcher until its position covers ``until``; None: for ever."""
+        """Runs the watcher until its position covers ``until``, or forever if ``until`` is None."""
         while True:
             buffer_bytes = runtime.random.choice(BUFFERS)
             watch = entries.watch(position=watcher.position, progress=True, buffer_bytes=buffer_bytes)
             try:
                 async with watch as events:
                     if watcher.position is None:
-                        # It stays None while the map does not exist.
+                        # The position stays None while the map does not exist.
                         watcher.start = watcher.position = events.position
                     await self._take(watcher, events, until)
             except QuorateError as error:
-                # A watch ends when its buffer is full or no node is in reach. It is resumed.
+                # A watch fails when its buffer overflows or no node is reachable. The loop then resumes it.
                 if not isinstance(error, WatchOverflow):
                     raise_if_final(error, self.name)
                 continue
@@ -169,7 +170,7 @@ class WatchWorkload(Workload):
         self._judge_acknowledged(everything)
 
     def _judge_acknowledged(self, everything: dict[Place, Event]) -> None:
-        """Each acknowledged put was delivered to the watchers that covered its revision."""
+        """Checks that each acknowledged put was delivered to every watcher that covered its revision."""
         partitions = {event.key: event.partition for event in everything.values()}
         delivered = {(event.key, event.revision) for event in everything.values()}
         for key, revision in self._put.values():

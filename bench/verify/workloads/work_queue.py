@@ -14,7 +14,8 @@ from quorate.primitives.types.work_queue.handle import Task
 from quorate.router.client.openers import Openers
 
 DRAIN_LIMIT_MS: Final = 90_000
-"""How long the last worker waits for tasks: those of dead workers return when their sessions end."""
+"""How long the final check waits for tasks. The tasks of dead workers return to the queue when their sessions
+expire."""
 
 
 class _Known:
@@ -25,15 +26,17 @@ class _Known:
     def __init__(self) -> None:
         self.token = 0
         self.holder: tuple[Openers, Task] | None = None
-        """The worker that has it, unless it has begun to finish it or has a timeout."""
+        """The client and handle of the worker that certainly holds the task. None once the worker starts to
+        finish it, and for a task that was taken with a timeout."""
         self.done = False
 
 
 class WorkQueueWorkload(Workload):
     """Tasks that are submitted, taken, and completed, failed, released or forgotten.
 
-    No task is given to a worker while another one certainly has it. A completed task is never given again,
-    and at the end every other one is there. A call of unknown outcome may have completed its task.
+    No task is given to a worker while another worker certainly holds it. A completed task is never given
+    again, and at the end every other task is still in the queue. A call of unknown outcome may have completed
+    its task.
     """
 
     NAME = "work_queue"
@@ -42,7 +45,8 @@ class WorkQueueWorkload(Workload):
     def __init__(self, name: str = "work") -> None:
         super().__init__(name)
         self._tasks: dict[int, _Known] = {}
-        """By id, also tasks whose submission was not acknowledged, once they are taken."""
+        """The known tasks, by id. A task whose submission was not acknowledged is added when a worker takes
+        it."""
         self._unsure: set[int] = set()
         """Tasks that a call of unknown outcome may have completed."""
 
@@ -93,11 +97,11 @@ class WorkQueueWorkload(Workload):
             return
         self._given(client, task, is_limited=limit is not None)
         await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 50, 400, 3000)))
-        if limit is None or runtime.random.randrange(4):  # Others are forgotten until their timeout.
+        if limit is None or runtime.random.randrange(4):  # Otherwise the task is abandoned until its timeout.
             await self._end(task, runtime)
 
     async def _end(self, task: Task, runtime: Runtime) -> None:
-        """Finishes a task in one of the ways in which workers do."""
+        """Fails, releases or completes the task, chosen at random."""
         self._stop_holding(task)
         dice = runtime.random.randrange(8)
         if dice == 0:
@@ -116,7 +120,8 @@ class WorkQueueWorkload(Workload):
         were_held = [task.state in HELD for task in tasks]
         for task in tasks:
             self._stop_holding(task)
-            self._unsure.add(task.id)  # Until the answer is there, and for good if its worker dies.
+            # Stays uncertain until the answer arrives, and forever if the worker dies first.
+            self._unsure.add(task.id)
         try:
             completed = await call()
         except QuorateError as error:
@@ -130,7 +135,8 @@ class WorkQueueWorkload(Workload):
                         f"{self.name}: task {task.id} is completed under the old token {task.token}"
                     )
                 known.done = True
-            elif not was_held or task.state in HELD:  # Otherwise the answer may be lost with the lease.
+            # If the lease was lost during the call, the task may have been completed anyway.
+            elif not was_held or task.state in HELD:
                 self._unsure.discard(task.id)
 
     def _stop_holding(self, task: Task) -> None:
@@ -141,7 +147,7 @@ class WorkQueueWorkload(Workload):
     def _given(self, client: Openers, task: Task, *, is_limited: bool = False) -> None:
         known = self._tasks.setdefault(task.id, _Known())
         if is_limited and task.token < known.token:
-            return  # The answer came so late that the timeout was over, and the next worker has the task.
+            return  # The answer came after the task's timeout, and another worker has taken the task since.
         if known.done:
             raise HistoryViolation(f"{self.name}: task {task.id} is given to a worker after it was completed")
         if known.holder is not None and known.holder[1].state in HELD:
@@ -153,8 +159,8 @@ class WorkQueueWorkload(Workload):
 
 
 class ManyTasksWorkload(WorkQueueWorkload):
-    """The same promises for workers that take and complete several tasks in one call, under limits that
-    change. No task is lost through a time to live that outlasts the run."""
+    """A work queue workload whose workers take and complete several tasks per call, under changing limits.
+    Tasks get a TTL that outlasts the run, and none may be lost to it."""
 
     NAME = "many_tasks"
     IS_RECORDED = False

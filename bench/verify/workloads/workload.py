@@ -8,14 +8,15 @@ from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.router.client.openers import Openers
 
 LIMITS_MS: Final = (None, None, None, 200, 2000)
-"""Timeouts of calls; None: no limit."""
+"""The timeouts that calls choose from at random. None means no timeout."""
 
 
 class Workload:
-    """One kind of use of a cluster, shared by all its callers.
+    """A pattern of calls on a cluster. All callers share one instance.
 
     It remembers the results of its calls, and judges them at the end. It reaches the clock, randomness and
-    the cluster only through what it is given, so the same code runs in simulations and on real clusters.
+    the cluster only through its ``client`` and ``runtime`` arguments, so the same code runs in simulations
+    and on real clusters.
     """
 
     NAME: ClassVar[str]
@@ -23,12 +24,12 @@ class Workload:
     """Whether its calls are recorded for the checker: a recorded workload must change its objects only by
     operations that the checker knows."""
     IS_DRAWN: ClassVar[bool] = True
-    """Whether a seed may draw it; otherwise a simulation runs it only by name. Each further workload to draw
-    from changes the runs of all seeds."""
+    """Whether a seed may choose this workload at random. If False, a simulation runs it only when asked by
+    name. Adding a workload to the random choice changes the runs of all seeds."""
 
     def __init__(self, name: str = "") -> None:
         self.name = name
-        """Of its object; if it uses several, the others' names continue it with ``/``."""
+        """The name of the workload's object. Any further objects are named ``name/...``."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         """Makes one call, or a few that belong together."""
@@ -40,7 +41,7 @@ class Workload:
         raise NotImplementedError
 
     def died(self, client: Openers) -> None:
-        """The client's process has died, and everything it held is void."""
+        """Called when a client's process has died, so that everything it held is void."""
 
 
 class ScriptedWorkload(Workload):
@@ -54,4 +55,4 @@ class ScriptedWorkload(Workload):
         self._turns = 0
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        """The scripts have read their objects already."""
+        """Does nothing, because the scripts have already read their objects."""

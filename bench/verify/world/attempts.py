@@ -1,4 +1,5 @@
-"""Invariants of transactions across groups: a committed one never fails, and none leaves anything behind."""
+"""Invariants of cross-group transactions: a committed transaction never fails, and no transaction leaves rows
+behind."""
 
 from __future__ import annotations
 
@@ -17,7 +18,8 @@ _TEMPORARY: Final = {
 
 
 def check_finishes(engine: Engine) -> None:
-    """Raises InvariantViolation if a FINISH has failed. A restart forgets that, so check after each round."""
+    """Raises InvariantViolation if the FINISH step of a committed transaction has failed. A restart clears
+    that flag, so call this after each round."""
     for group, driver in engine.groups.items():
         applier = driver.applying.opened
         if applier is not None and applier.two_phase.broken:
@@ -25,7 +27,8 @@ def check_finishes(engine: Engine) -> None:
 
 
 def has_attempts(engine: Engine) -> bool:
-    """Whether a replica has a reservation or a decision, or a request that waits for one."""
+    """Whether a cross-group transaction is in progress on any replica: it has a reservation, a decision, or a
+    request blocked by one."""
     return any(
         driver.applier.reserved or driver.applier.two_phase.decisions or driver.applying.conflicts.lines
         for driver in engine.groups.values()
@@ -33,7 +36,7 @@ def has_attempts(engine: Engine) -> bool:
 
 
 def leftovers(keys: Iterable[bytes]) -> Iterator[tuple[int, str]]:
-    """The slot and the kind of each row that only an unfinished transaction has."""
+    """Yields the slot and kind of each row that should exist only while a transaction is unfinished."""
     for key in keys:
         slot, owner, revision, _, table = PREFIX.unpack_from(key)
         if table in _TEMPORARY and (owner, revision) == HOST_ID:

@@ -25,7 +25,7 @@ from quorate.router.session.core import Output, SessionCore
 from quorate.router.session.settings import SessionSettings
 
 POLLS_MAX: Final = 10_000
-"""The most polls in a row without new input. Beyond that the core spins."""
+"""The maximum number of consecutive polls without new input. A core that needs more is busy-looping."""
 
 
 class Addresses(Protocol):
@@ -33,7 +33,7 @@ class Addresses(Protocol):
 
     @property
     def nodes(self) -> Sequence[NodeId]:
-        """Every node that is not gone for good."""
+        """All nodes that have not been removed permanently."""
 
     @property
     def addresses(self) -> Mapping[str, NodeId]:
@@ -56,8 +56,8 @@ class SimClient(Openers):
         addresses: Sequence[str] | None = None,
         history: tuple[Recorder, Collection[str]] | None = None,
     ) -> None:
-        """``addresses`` of nodes to begin with; None: drawn by the seed. ``history``: the recorder of calls,
-        and the names of the objects to record."""
+        """``addresses`` are the node addresses that the client starts with; if None, the seed picks them.
+        ``history`` is the recorder of calls, with the names of the objects to record."""
         self.number: Final = number
         self.alive = True
         self.may_lose_leases = True
@@ -110,8 +110,9 @@ class SimClient(Openers):
         self.touch()
 
     def _granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
-        """Records when the grant's lease is lost by this client's clock, which runs on when the process is
-        paused or dead, or by the word of the group."""
+        """Tracks a new grant, so that the loss of its lease is recorded. The lease is lost when the group
+        says so, or when it expires by this client's clock, which keeps running while the process is paused or
+        dead."""
         token = grant.token
         self._grants[grant] = lambda: recorder.expire(kind, name, token, lets_go=self._leaving)
         recorder.follow(kind, name, token, lambda: grant.remaining() * PPM / self.clock.rate_ppm)
@@ -151,8 +152,8 @@ class SimClient(Openers):
             self.touch()
 
     def track(self, task: Task[Any], *, counted: bool = False) -> None:
-        """Ends the task when the process dies. :meth:`die` returns how many ``counted`` tasks had not
-        ended."""
+        """Registers a task to be dropped when the process dies. :meth:`die` returns how many ``counted``
+        tasks were still running."""
         self._tasks = [other for other in self._tasks if not other.is_done]
         self._tasks.append(task)
         if counted:
@@ -182,12 +183,13 @@ class SimClient(Openers):
 
     @property
     def is_stranded(self) -> bool:
-        """Whether no node has sent it the shard map, and all nodes that it was given are gone for good."""
+        """Whether the client can never connect: it has no shard map yet, and all its initial nodes were
+        removed permanently."""
         nodes, addresses = self._cluster.nodes, self._cluster.addresses
         return self.core.shard_map is None and all(addresses[one] not in nodes for one in self._given)
 
     def pause(self, length_ms: int) -> None:
-        """Pauses the process for a while, as SIGSTOP does. Its clock runs on."""
+        """Pauses the process for a while, as SIGSTOP does. Its clock keeps running."""
         if not self._paused:
             self._paused = True
             self._heap.after(length_ms, self._resume)
@@ -203,7 +205,7 @@ class SimClient(Openers):
             self._wires[sorted(self._wires)[pick % len(self._wires)]].disconnect()
 
     def isolate(self, length_ms: int) -> None:
-        """Cuts the client off for a while."""
+        """Partitions the client from all nodes for ``length_ms``."""
         self._cuts += 1
         self._heap.after(length_ms, self._rejoin)
 
@@ -228,12 +230,12 @@ class SimClient(Openers):
         self._resume()
 
     def close(self) -> None:
-        """Releases its leases, and then ends the process."""
+        """Starts a clean shutdown: the client releases its leases, and then its process ends."""
         self._leaving = True
         self.touch()
 
     def report(self) -> str:
-        """The state of the client, for people."""
+        """Returns a human-readable summary of the client's state."""
         if not self.alive:
             return f"c{self.number}: gone"
         now = self.now_ms()

@@ -15,11 +15,12 @@ PPM: Final = 1_000_000
 """A clock rate of exactly one, in parts per million."""
 
 TAIL_LINES: Final = 4000
-"""Lines of the trace that are kept for a report."""
+"""How many of the last trace lines are kept for a report."""
 
 
 class Heap:
-    """Events by time. Events of the same millisecond happen in the order in which they were added."""
+    """A queue of simulated events, ordered by time. Events of the same millisecond run in the order in which
+    they were added."""
 
     __slots__ = ("_added", "_events", "now_ms", "steps")
 
@@ -29,7 +30,7 @@ class Heap:
         self.now_ms = 0
         """Simulated milliseconds since the run began."""
         self.steps = 0
-        """Events that have happened."""
+        """How many events have run."""
 
     def at(self, when_ms: int, action: Action) -> None:
         """Adds an event at ``when_ms``, or now if that is past."""
@@ -41,7 +42,7 @@ class Heap:
         self.at(self.now_ms + delay_ms, action)
 
     def step(self) -> bool:
-        """Runs the next event; False if there is none."""
+        """Runs the next event. Returns False if there is none."""
         if not self._events:
             return False
         when_ms, _, action = heapq.heappop(self._events)
@@ -62,8 +63,8 @@ class Heap:
 
 
 class Seed:
-    """The only source of randomness. Each purpose has an independent stream, so what one part draws does not
-    shift what another gets."""
+    """The only source of randomness. Each purpose has an independent stream, so drawing from one stream does
+    not change the numbers of another."""
 
     __slots__ = ("number",)
 
@@ -71,12 +72,13 @@ class Seed:
         self.number: Final = number
 
     def stream(self, purpose: str) -> Random:
-        """The stream of a purpose: the same for the same seed."""
+        """Returns a new random generator for the purpose. The same seed and purpose always give the same
+        numbers."""
         return Random(f"{self.number}/{purpose}")
 
 
 class Clock:
-    """A host's monotonic clock, which may run fast or slow. It is the engine's clock port."""
+    """A host's monotonic clock, which may run fast or slow. It implements the engine's clock interface."""
 
     __slots__ = ("_base_ms", "_heap", "_since_ms", "rate_ppm")
 
@@ -93,7 +95,7 @@ class Clock:
     unix_ms = monotonic_ms
 
     def monotonic_us(self) -> int:
-        """The same in microseconds."""
+        """The time of this clock in microseconds, with millisecond resolution."""
         return self.monotonic_ms() * 1000
 
     def set_rate(self, rate_ppm: int) -> None:
@@ -112,7 +114,8 @@ class Clock:
 
 
 class Trace:
-    """A line for each event. Two runs of a seed are compared by the digest of all lines."""
+    """The log of a run, with one line for each event. Two runs of a seed are compared by the digest of all
+    lines."""
 
     __slots__ = ("_digest", "_echo", "_heap", "count", "tail")
 
@@ -131,7 +134,7 @@ class Trace:
         self._show(line)
 
     def aside(self, who: str, what: str) -> None:
-        """Shows a line that does not count for the digest."""
+        """Shows a line without adding it to the digest."""
         self._show(f"{self._heap.now_ms:>7} {who:<6} {what}")
 
     def _show(self, line: str) -> None:

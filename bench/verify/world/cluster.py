@@ -33,7 +33,7 @@ from quorate.shards.replica.system.records import level_record
 from quorate.shards.replica.system.state import ClusterState
 
 START_MS: Final = 100_000
-"""By how much the clock of each node is ahead of that of the one before."""
+"""How far each node's clock starts ahead of the previous node's."""
 
 
 class Cluster(Hosts[bytes, SimNode]):
@@ -52,28 +52,29 @@ class Cluster(Hosts[bytes, SimNode]):
         machines: Mapping[str, Sequence[int]] | None = None,
         ordering: str = RAFT,
     ) -> None:
-        """``release``: the levels that the nodes know at first. ``machines``: the versions of users' state
-        machines that all nodes have."""
+        """``release``: the feature levels that the nodes support at the start. ``machines``: the versions of
+        users' state machines that all nodes have."""
         super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_is_loose)
         infos = tuple(_info(node) for node in self.nodes)
         self.founding: Final = InitialCluster(
             infos, groups, replicas, level=release.highest, ordering=ordering
         )
         self.releases: Final = dict.fromkeys(self.nodes, release)
-        """The levels that each node's release knows."""
+        """The feature levels that each node's release supports."""
         self.ledgers: Final = Ledgers(self.disks)
         self.settings: Final = draw_settings(seed, machines or {})
         self.snapshots = 0
-        """Snapshots installed by processes that have ended."""
+        """How many snapshots were installed by processes that have since ended."""
         self.restarts_failed = False
-        """Whether a node that stops by itself is restarted at once: after healing it is."""
+        """Whether a node that stops after a failed sync is restarted at once. Becomes True when healing
+        begins."""
         self.retired: Callable[[NodeId], None] = lambda node: None
         self.operator: Final = Operator(heap, self, seed.stream("operator"))
         self.addresses: Final = {node.client_address: node.id for node in self.founding.nodes}
-        """By client address. A node that joins is added when it starts."""
+        """Node ids by client address. A node that joins is added when it starts."""
         self._joined: dict[NodeId, tuple[NodeInfo, ReplicaId, dict[ReplicaId, NodeId]]] = {}
-        """By node that joined later: its addresses, its replica of group 0, and the nodes of all its replicas
-        then."""
+        """For each node that joined after bootstrap: its addresses, its replica id in group 0, and the node
+        of each replica of group 0 at that time."""
         self._retired: set[NodeId] = set()
 
     def crash(self, node: NodeId) -> None:
@@ -126,11 +127,11 @@ class Cluster(Hosts[bytes, SimNode]):
         )
 
     def listener(self, node: NodeId) -> Listener:
-        """Accepts the clients of a node that has started."""
+        """Returns a listener that accepts client connections for a running node."""
         return Listener(self.up[node])
 
     def begin_healing(self) -> None:
-        """The faults are about to end."""
+        """Called just before the faults end. From now on, a node whose sync fails is restarted at once."""
         self.restarts_failed = True
 
     def close(self) -> None:
@@ -162,7 +163,7 @@ class Cluster(Hosts[bytes, SimNode]):
 
     @property
     def is_changed(self) -> bool:
-        """Whether all changes have ended."""
+        """Whether all requested changes of nodes, groups and slots have finished."""
         return self.operator.is_idle
 
     @property
@@ -213,8 +214,10 @@ class Cluster(Hosts[bytes, SimNode]):
             self.restart(node)
 
     def upgrade(self) -> bytes | None:
-        """The record of ``quorate cluster upgrade``. None if it refuses, or if no node with today's release
-        leads group 0. Operators do not run it within the second in which a node's release changes."""
+        """Returns the log record that ``quorate cluster upgrade`` would write. Returns None if the command
+        would refuse, or if no node with the current release leads group 0. Also returns None while that
+        leader has an outdated view of a peer's release: operators do not upgrade within a second of such a
+        change."""
         for _, node in sorted(self.up.items()):
             system = node.engine.groups.get(SYSTEM_GROUP)
             if system is None or not system.leads or node.levels != OWN_LEVELS:
@@ -229,13 +232,13 @@ class Cluster(Hosts[bytes, SimNode]):
         return None
 
     def stop_forgotten(self, state: ClusterState) -> None:
-        """Stops the nodes that the state no longer lists, as their peers would have them do. A node that is
-        newer than the state goes on."""
+        """Retires the nodes that ``state`` no longer lists, as their peers would tell them to. A node that
+        joined after that state keeps running."""
         for node in [node for node in self.nodes if node < state.next_node and node not in state.members]:
             self.retire_node(node)
 
     def retire_node(self, node: NodeId) -> None:
-        """Stops a node for good."""
+        """Stops a node permanently."""
         if node in self._retired:
             return
         self.trace("fault", f"node {node} is gone for good")
@@ -258,7 +261,7 @@ class Cluster(Hosts[bytes, SimNode]):
         return sorted({group for node in self.up.values() for group in node.engine.groups})
 
     def has_formed(self) -> bool:
-        """Whether every node is up, knows the shard map and the leader of each of its groups."""
+        """Whether every node is up, and knows the shard map and the leader of each of its groups."""
         return sum(node.engine.ready for node in self.up.values()) == len(self.nodes)
 
     def has_converged(self) -> bool:
@@ -278,8 +281,8 @@ class Cluster(Hosts[bytes, SimNode]):
         )
 
     def _positions(self, group: GroupId) -> set[tuple[int, int]]:
-        """For each replica the applied index that it has written, and its state hash; (-1, node) for one that
-        has not applied its whole log."""
+        """Returns the set of (written applied index, state hash) over the group's running replicas. A replica
+        that has not applied and written its whole log contributes (-1, node)."""
         found: set[tuple[int, int]] = set()
         for number, node in self.up.items():
             driver = node.engine.groups.get(group)
@@ -321,7 +324,7 @@ class Cluster(Hosts[bytes, SimNode]):
             )
 
     def report(self) -> str:
-        """The state of every replica, for people."""
+        """Returns a human-readable summary of every replica's state."""
         lines = []
         for number, node in sorted(self.up.items()):
             states = [
@@ -351,8 +354,8 @@ def draw_settings(seed: Seed, machines: Mapping[str, Sequence[int]]) -> EngineSe
 
 
 def _settings(random: Random, quiesces: bool) -> EngineSettings:
-    """Small limits in most runs, so that logs are cut and snapshots sent within seconds. ``quiesces``:
-    whether groups may rest."""
+    """Draws engine settings. Most runs get small limits, so that logs are truncated and snapshots sent within
+    seconds. ``quiesces``: whether idle groups may quiesce."""
     if random.random() < 0.2:
         return EngineSettings(raft=Config(quiesces=quiesces))
     return EngineSettings(

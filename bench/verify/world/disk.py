@@ -1,7 +1,7 @@
 """A disk that may lose unsynced writes, and the engine's store on it.
 
 A :class:`Disk` outlives the node's process. It has the durable state and, in order, the batches written since
-the last sync. A crash keeps some of those, from the first on, each whole or not at all, as a write-ahead log
+the last sync. A crash keeps a prefix of those batches, each whole or not at all, as a write-ahead log
 does. The seed decides how many. A :class:`SimStore` is the store as one boot of a node opened it.
 """
 
@@ -27,7 +27,7 @@ from quorate.shards.replica.interfaces.store import (
 from quorate.shards.storage.store.log_times import LogTimes, MemoryNotes
 
 _RowsByState = dict[tuple[GroupId, int], dict[bytes, bytes | None]]
-"""By group and epoch: rows to set, and with None those to remove."""
+"""Row changes by group and epoch. A value of None removes the row."""
 
 
 class SimBatch:
@@ -53,8 +53,8 @@ class SimBatch:
         self.appends: list[tuple[GroupId, tuple[Entry, ...], Index]] = []
         self.hard_states: list[tuple[GroupId, HardState]] = []
         self._rows: list[_RowsByState] = [{}]
-        """The rows to set before the first of ``spans`` is removed, between each and the next, and after the
-        last."""
+        """Row changes, split at each range removal to keep their order: item ``i`` applies before
+        ``spans[i]``, and the last item after all spans."""
         self.spans: list[tuple[GroupId, int, bytes, bytes]] = []
         """Spans of rows to remove."""
         self.applies: list[tuple[GroupId, Index, Membership]] = []
@@ -87,7 +87,7 @@ class SimBatch:
         return bool(self._rows[-1] or self.spans or self.drops or self.destroys)
 
     def rows(self) -> Iterator[tuple[bytes, bytes | None]]:
-        """The rows to set, and with None those to remove."""
+        """Yields each changed row as (key, value). A value of None removes the row."""
         for by_state in self._rows:
             for rows in by_state.values():
                 yield from rows.items()
@@ -145,7 +145,7 @@ class SimBatch:
         self.hard_states.append((replica.identity.group, replica.hard_state))
 
     def carry_out(self, image: Image, *, checks_votes: bool = True) -> None:
-        """Applies the batch to ``image``, except its rows of state."""
+        """Applies the batch to ``image``, except for the state machine's rows."""
         if self.round_number != image.last_round + 1:
             raise InvariantViolation(f"round {self.round_number} is written after {image.last_round}")
         image.last_round = self.round_number
@@ -185,7 +185,7 @@ class SimBatch:
             image.log(group).cut(index, term, keep=keep)
 
     def carry_out_rows(self, image: Image) -> None:
-        """Applies the batch's rows of state to ``image``."""
+        """Applies the batch's changes of state machine rows to ``image``."""
         for state in self.drops:
             image.rows.pop(state, None)
         for identity in self.destroys:
@@ -232,11 +232,12 @@ class Disk:
     )
 
     def __init__(self, *, checks_votes: bool = True) -> None:
-        """``checks_votes``: whether a stored vote must stay for its term. Under NOPaxos, two candidates may
-        claim a view while members change, and the loser's voters then store the winner."""
+        """``checks_votes``: whether to check that a stored vote never changes within a term. Under NOPaxos,
+        two candidates may claim a view while members change, and the loser's voters then store the winner."""
         self._checks_votes: Final = checks_votes
         self.durable = Image()
-        """The state that every crash keeps. Its rows of state are updated only by a crash."""
+        """The state that survives any crash. Its state machine rows are brought up to date only when a crash
+        happens."""
         self.live = Image()
         self._rows_behind: list[SimBatch] = []
         self.pending: list[SimBatch] = []
@@ -248,16 +249,18 @@ class Disk:
         self.sync_fails = False
         """Whether the next sync fails."""
         self.damaged = False
-        """Whether checksums fail, which the next start finds out."""
+        """Whether the disk's checksums fail. The node notices at its next start."""
         self.size_bytes = 0
-        """0: it has no limit. Otherwise nodes see how much is free, but no write fails."""
+        """The disk's capacity, or 0 for unlimited. Nodes see how much is free, but writes do not fail when
+        the disk is full."""
         self.foreign_bytes = 0
         """The space that other programs take."""
         self._used = 0, 0
-        """``written`` at the last look, and the size of the content then."""
+        """Caches the size of the content: the value of ``written`` when it was last computed, and the
+        size."""
         self._stalled = False
         self._waiting: list[Action] = []
-        """Completions of stalled syncs."""
+        """The callbacks that complete stalled syncs."""
 
     @property
     def free_bytes(self) -> int:
@@ -275,7 +278,7 @@ class Disk:
                 finish()
 
     def when_it_syncs(self, finish: Action) -> None:
-        """Completes a sync: now, or when syncs no longer stall."""
+        """Calls ``finish`` to complete a sync, either now or when syncs no longer stall."""
         if self._stalled:
             self._waiting.append(finish)
         else:
@@ -289,13 +292,13 @@ class Disk:
         self.written += 1
 
     def sync(self, mark: int) -> None:
-        """Makes durable all batches up to the ``mark``-th ever written."""
+        """Makes the first ``mark`` batches ever written durable."""
         count = mark - (self.written - len(self.pending))
         self._keep(max(count, 0))
 
     def crash(self, random: Random) -> tuple[int, int]:
-        """Loses some of the last unsynced batches, perhaps all or none. Returns how many survived, of how
-        many."""
+        """Loses some of the last unsynced batches, perhaps all or none. Returns how many survived, and how
+        many were unsynced."""
         count = len(self.pending)
         kept = random.choice((0, count, random.randint(0, count)))
         self._keep(kept)
@@ -316,8 +319,8 @@ class Disk:
 
 
 class SimStore:
-    """The store port of one boot of a node. ``writing`` is called before each write, ``wrote`` after it with
-    the batch. Raises StoreDamaged if the disk is damaged."""
+    """The engine's store for one boot of a node. ``writing`` is called before each write, ``wrote`` after it
+    with the batch. Raises StoreDamaged if the disk is damaged."""
 
     __slots__ = ("_disk", "_refused", "_writing", "_wrote", "log_times")
 
@@ -395,8 +398,9 @@ class SimStore:
 
 
 class SimSyncer:
-    """The syncer port: one sync at a time, each with a delay drawn from ``delay_ms``. A sync makes durable
-    what was written when it began. ``failed`` is called if a sync fails; no sync follows."""
+    """Simulates the sync thread. It runs one sync at a time, each with a delay drawn from ``delay_ms``. A
+    sync makes durable what was written when it began. ``failed`` is called if a sync fails; no sync
+    follows."""
 
     __slots__ = (
         "_disk",

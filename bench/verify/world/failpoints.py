@@ -1,5 +1,5 @@
-"""Named points in the simulated ports at which a node's process may die and leave something half done. The
-product has no failpoints."""
+"""Named points in the simulated disk and network at which a node's process may die and leave something half
+done. The product has no failpoints."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ POINTS: Final = {
     "before_sync": "all is sent, the sync not asked for",
     "synced": "a sync is done, and the engine not told",
 }
-"""By name: the state in which the process dies."""
+"""For each failpoint name, the state in which the process dies."""
 
 
 class Died(BaseException):

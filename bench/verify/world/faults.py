@@ -21,16 +21,16 @@ Disks:
 - ``damage``: the node refuses to serve until its disk is repaired
 
 Clocks: ``clock`` runs up to half a percent fast or slow, and ``clock_jump`` goes up to a minute forward. No
-fault changes the time of day, since replicated state does not depend on it.
+fault changes the wall-clock time, since replicated state does not depend on it.
 
 Clients and leaders:
 
 - ``client``: a client pauses, loses its connections, or dies
-- ``burst``: up to 12 more callers that make no pause
-- ``transfer``: a leader hands over; ``transfer_storm``: again and again
-- ``depose``: a leader hands over, hears nothing more, and does not learn of its successor
+- ``burst``: up to 12 more callers that never pause
+- ``transfer``: a leader transfers its leadership; ``transfer_storm``: again and again
+- ``depose``: a leader transfers its leadership, receives nothing more, and does not learn of its successor
 
-Changes of the cluster, which healing does not take back (``operator.py``):
+Changes of the cluster, which healing does not undo (``operator.py``):
 
 - ``join``, ``leave``: a node joins or leaves; ``lose``: it loses its disk, and another takes its place
 - ``move``: slots move; ``new_group``: a new group gets some; ``merge``: a group gives all away and is removed
@@ -41,7 +41,7 @@ A new kind needs a drawing function, a course, and a line in :data:`KINDS`. A co
 the fault and yields the delay until its next step, in milliseconds, or None if it has no further step. It is
 sent True for the next step and False to end. A fault that needs no end just returns.
 
-What a course needs of the world is a member of ``Target`` in ``target.py``.
+A course acts on the cluster only through ``Target`` in ``target.py``.
 """
 
 from __future__ import annotations
@@ -67,13 +67,14 @@ class Kind:
 
     draw: Callable[[Random, Nodes], Details]
     course: Callable[[Any, Details], Course]
-    """Gets the :class:`Target`, or the subclass whose simulator draws this kind."""
+    """The generator function that runs the fault. It receives the :class:`Target` (or the subclass whose
+    simulator uses this kind) and the drawn details."""
     is_usual: bool = True
-    """Drawn by default."""
+    """Whether seeds choose this kind by default."""
     in_bare: bool = True
-    """It also works on bare replicas, without engine and clients."""
+    """Whether this kind also works on bare replicas, without engine and clients."""
     times: int = 1
-    """How much longer it lasts than other kinds."""
+    """A multiplier for the duration of faults of this kind."""
 
 
 # --- Parameters ---------------------------------------------------------------------------------------
@@ -112,22 +113,22 @@ def _direction(random: Random, nodes: Nodes) -> Details:
 
 
 def _deafness(random: Random, nodes: Nodes) -> Details:
-    """One node receives nothing, or the others receive nothing from it."""
+    """Draws the links to cut so that one node receives nothing, or the others receive nothing from it."""
     node, hears = random.choice(nodes), random.random() < 0.5
     others = [other for other in nodes if other != node]
     return {"pairs": [(node, other) if hears else (other, node) for other in others]}
 
 
 def _bridge(random: Random, nodes: Nodes) -> Details:
-    """Two sides that only one node connects."""
+    """Draws the links to cut so that only one node connects two sides."""
     order = random.sample(nodes, len(nodes))
     half = (len(nodes) - 1) // 2
     return {"pairs": _both_ways(order[:half], order[half + 1 :])}
 
 
 def _ring(random: Random, nodes: Nodes) -> Details:
-    """Each node reaches a majority, and no two nodes the same one: only neighbours in a ring are connected.
-    Of three nodes, one direction round the ring is cut."""
+    """Draws the links to cut so that only neighbours in a ring stay connected. Each node then reaches a
+    majority, and no two nodes the same one. With three nodes, one direction round the ring is cut."""
     order = random.sample(nodes, len(nodes))
     count = len(order)
     if count == 3:
@@ -204,7 +205,8 @@ def _burst(random: Random, nodes: Nodes) -> Details:
 
 
 def one_pick(random: Random, nodes: Nodes) -> Details:
-    """Draws a number that chooses among things which exist only when the fault begins."""
+    """Draws a number that later selects the fault's victim, because the candidates are known only when the
+    fault begins."""
     return {"pick": random.randrange(1000)}
 
 
@@ -321,7 +323,7 @@ def _sync_failure(target: Target, details: Details) -> Course:
 
 
 def _damage(target: Target, details: Details) -> Course:
-    """The node refuses to start on its damaged disk, until the disk is repaired."""
+    """Damages a node's disk, so that the node refuses to start until the disk is repaired."""
     node = details["node"]
     target.say(f"node {node}'s disk is damaged")
     target.set_damaged(node, True)
@@ -407,7 +409,7 @@ def _overload(target: Target, details: Details) -> Course:
 
 
 def _change(kind: str) -> Kind:
-    """A lasting change, which no healing takes back."""
+    """Returns the fault kind for a lasting change of the cluster, which healing does not undo."""
 
     def course(target: Target, details: Details) -> Course:
         target.change(kind, details["pick"])
@@ -421,7 +423,8 @@ MOVES: Final = ("move", "new_group", "merge")
 CHANGES: Final = ("join", "leave", "lose", *MOVES)
 """Kinds that change the cluster itself while it serves: nodes, groups and the owners of slots."""
 UPGRADE: Final = "upgrade"
-"""The cluster begins with an older release, and gets today's node by node."""
+"""The kind in which the cluster starts on an older release and is upgraded to the current one, node by
+node."""
 HUNG_DISK: Final = "hung_disk"
 KINDS: Final[dict[str, Kind]] = {
     "crash": Kind(one_node, _crash_one),
@@ -455,6 +458,6 @@ KINDS: Final[dict[str, Kind]] = {
     "burst": Kind(_burst, _overload, in_bare=False),
     **{kind: _change(kind) for kind in (*CHANGES, UPGRADE)},
 }
-"""By name. ``clock_jump`` breaks the assumptions of leases, so it is drawn only with workloads without
-leases."""
+"""All kinds of faults, by name. ``clock_jump`` breaks the assumptions of leases, so it is drawn only for
+workloads that use none."""
 USUAL: Final = tuple(name for name, kind in KINDS.items() if kind.is_usual)

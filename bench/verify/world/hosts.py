@@ -13,7 +13,7 @@ from quorate.bench.verify.world.target import QUICK_SYNC_MS, Pairs, Target
 from quorate.primitives.wire.ids import NodeId
 
 S = TypeVar("S")
-"""The sections that the network carries."""
+"""The type of the messages (frame sections) that the network carries."""
 S_contra = TypeVar("S_contra", contravariant=True)
 
 
@@ -35,7 +35,7 @@ P = TypeVar("P", bound=Process[Any])
 
 
 class Hosts(Target, Generic[S, P]):
-    """Subclasses start the processes."""
+    """The simulated hosts of a cluster and the network between them. Subclasses start the processes."""
 
     def __init__(
         self, heap: Heap, trace: Trace, seed: Seed, count: int, *, start_ms: int, loose: Callable[[S], bool]
@@ -82,7 +82,7 @@ class Hosts(Target, Generic[S, P]):
             self.up[node].syncer.delay_ms = delay_ms
 
     def set_frozen(self, node: NodeId, frozen: bool) -> None:
-        """A node that was restarted while frozen runs again."""
+        """Freezes or resumes a node's process. A node that is restarted while frozen runs again."""
         (self.frozen.add if frozen else self.frozen.discard)(node)
         if node in self.up:
             self.up[node].set_frozen(frozen)

@@ -1,4 +1,4 @@
-"""The content of a simulated disk: logs, hard states, and rows of state with their hash.
+"""The content of a simulated disk: logs, hard states, and state machine rows with their hash.
 
 Batches are applied to these images. :mod:`quorate.bench.verify.world.disk` decides what is durable.
 """
@@ -21,15 +21,15 @@ _SUM_MASK: Final = (1 << 64) - 1
 
 
 def row_sum(key: bytes, value: bytes) -> int:
-    """A row's part of its group's state hash, which is the sum over all rows modulo 2**64."""
+    """Returns a row's contribution to its group's state hash, which is the sum over all rows modulo 2**64."""
     return xxh3_64_intdigest(b"%b\0%b" % (key, value))
 
 
 def scan_rows(
     rows: SortedDict[bytes, bytes], start: bytes, end: bytes | None, *, reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Iterates over the rows from ``start``, below ``end`` if there is one. Most readers stop early, so this
-    takes a few keys at a time, and twice as many each time."""
+    """Iterates over the rows from ``start`` up to, but not including, ``end`` (None means no upper bound).
+    Most readers stop early, so this takes a few keys at a time, and twice as many each time."""
     size = 16
     while True:
         keys = list(islice(rows.irange(start, end, (True, False), reverse), size))
@@ -70,7 +70,7 @@ class Rows:
         self.sum = total & _SUM_MASK
 
     def set_all(self, rows: dict[bytes, bytes | None]) -> None:
-        """:meth:`set` for each."""
+        """Sets each of the rows, and removes those whose value is None."""
         if self.rows or None in rows.values():
             for key, value in rows.items():
                 self.set(key, value)
@@ -92,7 +92,8 @@ class Rows:
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Rows from ``start``, below ``end`` if there is one."""
+        """Iterates over the rows from ``start`` up to, but not including, ``end``. None means no upper
+        bound."""
         return scan_rows(self.rows, start, end, reverse=reverse)
 
     def copy(self) -> Rows:
@@ -101,14 +102,14 @@ class Rows:
 
 
 class Log:
-    """The stored part of a group's log, after the last entry that was cut away."""
+    """The stored part of a group's log: the entries after the last one that was compacted."""
 
     __slots__ = ("base", "base_term", "stored")
 
     def __init__(self, stored: Iterable[Entry] = (), base: int = 0, base_term: int = 0) -> None:
         self.stored: list[Entry] = list(stored)
         self.base = Index(base)
-        """The index of the last entry that was cut away; 0: none."""
+        """The index of the last compacted entry, or 0 if there is none."""
         self.base_term = Term(base_term)
 
     def first_index(self) -> Index:
@@ -116,11 +117,11 @@ class Log:
         return Index(self.base + 1)
 
     def last_index(self) -> Index:
-        """The index of the last entry, stored or cut away."""
+        """The index of the last entry, whether stored or compacted."""
         return Index(self.base + len(self.stored))
 
     def term(self, index: Index) -> Term:
-        """The term of a stored entry, or of the last one cut away; 0 at index 0."""
+        """The term of a stored entry, or of the last compacted one; 0 at index 0."""
         return self.base_term if index == self.base else self.entry(index).term
 
     def entry(self, index: Index) -> Entry:
@@ -154,7 +155,7 @@ class Log:
             self.stored.append(entry)
 
     def cut(self, index: Index, term: Term, *, keep: bool) -> None:
-        """Cuts the log up to and including that entry; without ``keep``, removes all entries."""
+        """Discards the entries up to and including ``index``. Without ``keep``, discards all entries."""
         if index < self.base or (keep and (index > self.last_index() or self.term(index) != term)):
             raise InvariantViolation(
                 f"a log of {self.base} to {self.last_index()} is cut behind {term}/{index}, keep {keep}"
@@ -163,7 +164,7 @@ class Log:
         self.base, self.base_term = index, term
 
     def holds(self, index: Index, term: Term) -> bool:
-        """Whether the log has this committed entry, or had it before it was cut."""
+        """Whether the log has this committed entry, or has compacted it."""
         return index <= self.base or (index <= self.last_index() and self.term(index) == term)
 
     def copy(self) -> Log:
@@ -222,7 +223,7 @@ class Image:
         return logged + sum(rows.size for rows in self.rows.values())
 
     def destroy(self, replica: ReplicaIdentity) -> None:
-        """Removes everything of a replica but its rows of state, and leaves a tombstone."""
+        """Removes all of a replica's data except its state machine rows, and leaves a tombstone."""
         group, number = replica
         if self.replicas[group].identity != replica:
             raise InvariantViolation(f"replica {number} of group {group} is destroyed, but not there")

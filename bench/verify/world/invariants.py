@@ -3,12 +3,12 @@
 Raft's properties (thesis, figure 3.2) are checked inductively. *Log matching*: entries with the same index
 and term must have the same data and follow an entry of the same term. *Leader completeness* and *state
 machine safety*: every index that any replica considers committed is entered in one ledger, and later leaders
-and commits must agree with it. When a vote or an acknowledgement leaves a node, its disk must already keep
-what it promises.
+and commits must agree with it. When a vote or an acknowledgement leaves a node, whatever it promises must
+already be durable.
 
-The ledger also has the group's memberships, one after the other. An entry must be durable on majorities of
-one that was in force, and any two that follow each other must have no majorities without a common voter. A
-destroyed replica never speaks again.
+The ledger also has the group's memberships, one after the other. An entry must be durable on a quorum of a
+membership that was in force, and the quorums of two consecutive memberships must overlap. A destroyed replica
+never sends a message again.
 
 The same holds for NOPaxos, except that a no-op may take the place of an entry that is not committed.
 """
@@ -47,7 +47,8 @@ _WITHOUT_PROMISE: Final = (
     MessageKind.SUSPECT_REPLY,
 )
 _EITHER: Final = -1
-"""The digest of an entry that was cut away before it was known whether a no-op has replaced it."""
+"""A placeholder digest that matches any entry. It is used for an entry that was compacted before it was known
+whether a no-op had replaced it."""
 
 
 class _Committed(NamedTuple):
@@ -70,7 +71,7 @@ class _Seen:
         self.verified = Index(0)
         """The index up to which its committed entries were compared with the ledger."""
         self.led = Term(0)
-        """The last term in which it led and was checked."""
+        """The last term in which the replica was checked as leader."""
 
 
 class GroupChecks:
@@ -81,7 +82,7 @@ class GroupChecks:
         self._disks = disks
         """The disks of all nodes that may have a voter."""
         self.memberships: list[tuple[Index, Membership]] = [(Index(0), founders)]
-        """Each with the index of its committed entry."""
+        """The committed memberships in order, each with the index of its entry."""
         self._changes: dict[tuple[Index, Term], Membership] = {}
         """By index and term: the memberships of all written entries."""
         self.ledger: list[_Committed] = []
@@ -134,7 +135,7 @@ class GroupChecks:
             self._observe_commit(replica, seen, log, applied)
 
     def sent(self, message: Message, durable: Image, live: Image, *, settled: bool) -> None:
-        """Checks that the disk already keeps what a sent message promises."""
+        """Checks that whatever a sent message promises is already durable on the sender's disk."""
         kind, sender, term = message.kind, message.sender, message.term
         if sender <= durable.tombstones.get(self.group, 0):
             self.fail(f"replica {sender} speaks after it was destroyed: {message!r}")
@@ -150,13 +151,15 @@ class GroupChecks:
             if kind == MessageKind.VOTE_REPLY and state.term == term and state.vote != message.receiver:
                 self.fail(f"replica {sender} votes for {message.receiver}, its disk would keep {state}")
         elif kind == MessageKind.APPEND_REPLY and not message.reject and state.term == term:
-            # One of an earlier term, which a refused write held back, tells of a log that a later leader may
-            # have cut since: like one that was long on its way.
+            # Only replies of the current term are checked. A reply of an earlier term, held back by a refused
+            # write, describes a log that a later leader may have truncated since, like a reply delayed in the
+            # network.
             kept = durable.log(self.group)
             if kept.last_index() < message.index:
                 self.fail(f"replica {sender} acknowledges {message.index}, keeps {kept.last_index()}")
             log, index, written_state = live.log(self.group), message.index, live.hard_states.get(self.group)
-            is_cut = written_state is not None and written_state.term > term  # Perhaps, but not durably.
+            # By a later leader, but not yet durably.
+            is_cut = written_state is not None and written_state.term > term
             if settled and not is_cut and log.last_index() >= index:
                 written = log.term(index) if index > log.base else self.ledger[index - 1].term
                 if not kept.holds(index, written):
@@ -185,8 +188,8 @@ class GroupChecks:
             self.fail(f"leader completeness: {replica.id} leads term {term} without committed entry {index}")
 
     def _recall(self, log: Log, known_in: Term) -> None:
-        """Completes the ledger from the written entries. After a time of refused writes, a log can be cut by
-        the same write that first shows its entries as committed."""
+        """Adds the entries that ``log`` has already compacted to the ledger, from the entries seen written.
+        After a period of refused writes, one write can both show entries as committed and compact them."""
         term, missing = log.term(log.base), []
         for index in range(log.base, len(self.ledger), -1):
             is_unsure = (index, term) in self._no_ops
@@ -208,12 +211,14 @@ class GroupChecks:
             self.memberships.append((index, following))
 
     def _observe_commit(self, replica: Ordering, seen: _Seen, log: Log, applied: Index) -> None:
-        """Enters what the replica commits by the membership that it had ``applied`` before."""
+        """Adds the replica's newly committed entries to the ledger, or compares them with it. ``applied`` is
+        the replica's applied index before this step, which determines the membership that it committed
+        with."""
         if log.last_index() < replica.commit:
             self.fail(f"replica {replica.id} calls {replica.commit} committed, wrote {log.last_index()}")
         if log.base > len(self.ledger):
             self._recall(log, replica.term)
-        # What was cut away was verified before, here or by the replica that sent the snapshot.
+        # Compacted entries were verified earlier, on this replica or on the one that sent the snapshot.
         for index in range(max(seen.verified, log.base) + 1, replica.commit + 1):
             entry = log.entry(Index(index))
             if index > len(self.ledger):
@@ -226,8 +231,9 @@ class GroupChecks:
         seen.verified = replica.commit
 
     def _check_kept(self, entry: Entry, applied: Index) -> None:
-        """Checks that a committed entry is durable on majorities of a membership that was in force since the
-        entry ``applied``: other replicas may have applied later ones."""
+        """Checks that a committed entry is durable on a quorum of some membership that was in force at or
+        after index ``applied``. Later memberships count, because other replicas may already have applied
+        them."""
         kept = {
             disk.durable.replicas[self.group].identity.replica: True
             for disk in self._disks
@@ -246,8 +252,8 @@ class GroupChecks:
         )
 
     def _is_merged(self) -> bool:
-        """Whether the group has no slots any more. Then its replicas are being destroyed, also any that has
-        just acknowledged an entry. Other groups keep their members."""
+        """Whether the group has given up all its slots, which shows in a member having been destroyed. Only
+        such a group destroys current members, even one that has just acknowledged an entry."""
         present = self.memberships[-1][1]
         members = (*present.incoming, *present.outgoing)
         return any(disk.durable.tombstones.get(self.group) in members for disk in self._disks)
@@ -265,7 +271,8 @@ class SlotChecks:
         """By slot: the group that serves it."""
         self._served: dict[GroupId, dict[int, int]] = {}
         self._seen_at: dict[GroupId, Index] = {}
-        """The highest applied index at which a replica of the group said what it serves."""
+        """By group: the highest applied index at which one of its replicas reported the slots that it
+        serves."""
         self._epochs: dict[int, tuple[int, GroupId]] = {}
         """By slot: its last epoch, and the group that had it."""
         self._left_at: dict[int, int] = {}
@@ -274,7 +281,7 @@ class SlotChecks:
     def observed(self, group: GroupId, applied: Index, revision: int, served: Mapping[int, int]) -> None:
         """Checks the slots that a replica serves as of ``applied``. Call it when they may have changed."""
         if applied < self._seen_at.get(group, Index(0)):
-            return  # A replica that lags tells of the past.
+            return  # A lagging replica reports outdated ownership.
         self._seen_at[group] = applied
         before = self._served.get(group, {})
         if served == before:

@@ -39,7 +39,8 @@ MEMORY_BYTES_MIN: Final = 1 << 30
 PATIENCE_MS: Final = 3000
 """After healing, the operator checks this often whether the journal stays blocked."""
 BALLASTS: Final = (0, 20_000, 20_000, 40_000, 40_000)
-"""Each run draws one; see ``Shared.ballast_bytes``."""
+"""Sizes in bytes of the filler notes that inflate the journal. Each run draws one for
+``Shared.ballast_bytes``."""
 _SIZES: Final = StoreSettings(write_buffer_bytes=4 << 20)
 
 
@@ -59,7 +60,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
         ballast_bytes: int = 0,
         machines: Mapping[str, Sequence[int]] | None = None,
     ) -> None:
-        """``settings``: those of all processes, except for their names and addresses."""
+        """``settings`` apply to all processes, but each gets its own name and address."""
         super().__init__(heap, trace, seed, processes, start_ms=START_MS, loose=lambda section: False)
         self.processes: Final[dict[NodeId, SimProcess]] = self.up
         self.addresses: Final = {_address(node): node for node in self.nodes}
@@ -85,15 +86,15 @@ class DatabaseCluster(Hosts[bytes, Any]):
             ended=self.crash,
         )
         self._terminated: Final[dict[NodeId, bool]] = {}
-        """The processes that have got TERM, and whether each is to start again."""
+        """The processes that were sent SIGTERM, and whether each must restart once it has exited."""
         self._is_compared = False
         trace("world", f"on a database, with {self.settings}, and notes of {ballast_bytes} bytes")
 
     # --- Processes ----------------------------------------------------------------------------------
 
     def restart(self, node: NodeId, *, is_new: bool | None = None) -> None:
-        """``is_new``: whether its ``--data`` is empty, or names a record that the previous start has seen. By
-        default the seed decides."""
+        """Starts the node's process. With ``is_new`` its ``--data`` directory is empty; otherwise the
+        directory names the record that the previous process last saw. By default the seed decides."""
         self.boots += 1
         random = self.seed.stream(f"process/{node}/{self.boots}")
         is_new = random.random() < 0.5 if is_new is None else is_new
@@ -119,25 +120,27 @@ class DatabaseCluster(Hosts[bytes, Any]):
 
     @property
     def active(self) -> NodeId | None:
-        """The process whose node runs. Of several, the one with the newest record."""
+        """The id of the process that is running the node, or None. If there are several, the one with the
+        newest record."""
         writers = [(one.roles.follower.last, node) for node, one in self.processes.items() if one.node]
         return max(((last.seq, node) for last, node in writers if last), default=(0, None))[1]
 
     def start_again(self, node: NodeId) -> None:
-        """Starts the process, or waits with that until it has ended after TERM."""
+        """Starts the process. If it is still shutting down after SIGTERM, it restarts when it has exited."""
         if node in self._terminated:
             self._terminated[node] = True
         else:
             self.ensure_up(node)
 
     def _node_started(self, node: NodeId) -> None:
-        self.started(node)  # Looked up now: the owner of the clients replaces it after ``__init__``.
+        self.started(node)  # Looked up on each call, because ``self.started`` is replaced after ``__init__``.
 
     def _node_stopped(self, node: NodeId) -> None:
         self.stopped(node)
 
     def listener(self, node: NodeId) -> Listener:
-        """Accepts the clients of a node that has started, unless they have seen more than it has."""
+        """Returns a listener for the clients of a running node. It refuses a client that has seen newer state
+        than the node has."""
         process = self.processes[node]
         if process.node is None:
             raise InvariantViolation(f"n{node} listens without a node")
@@ -184,7 +187,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
     # --- Healing ------------------------------------------------------------------------------------
 
     def begin_healing(self) -> None:
-        """The faults are about to end."""
+        """Called just before the faults end. Starts polling for a journal that stays blocked."""
         self.heap.after(0, partial(self._operate, was_blocked=False))
 
     def _operate(self, *, was_blocked: bool) -> None:
@@ -195,7 +198,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
         self.heap.after(PATIENCE_MS, partial(self._operate, was_blocked=is_blocked))
 
     def _is_rightly_blocked(self) -> bool:
-        """Whether no process may take over after a failover, since none can tell what it has lost."""
+        """Whether the journal is legitimately blocked after a failover: no process may take over, because
+        none can know which records were lost."""
         server = self.server
         if not server.rows or any(process.roles.role == ACTIVE for process in self.processes.values()):
             return False
@@ -232,8 +236,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
         return bool(groups) and not any(driver.applier.sessions for driver in groups)
 
     def has_converged(self) -> bool:
-        """Whether one process serves and all others are standbys, and whether their caches and a new one have
-        equalled the writer's store since the first call of this method."""
+        """Whether one process serves, all others are standbys, and every cache has matched the writer's store
+        since this method was first called. That includes a cache newly built from the journal."""
         processes = self.processes.values()
         if not self._is_compared:
             self._is_compared = True
@@ -253,7 +257,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
             raise InvariantViolation(f"the journal ends without the acknowledged record {acknowledged.seq}")
 
     def report(self) -> str:
-        """The state of the journal and of every process, for people."""
+        """Returns a human-readable summary of the journal and of every process."""
         lines = [f"db: {len(self.server.rows)} records, timeline {self.server.timeline}"]
         for node, process in sorted(self.processes.items()):
             roles, last = process.roles, process.roles.follower.last
@@ -262,7 +266,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
 
 
 class _Directories:
-    """The directories of a run's caches. It keeps the cold caches of the checks itself."""
+    """Manages the temporary directories of a run's caches. It also provides the stores for the cold caches
+    that the checks build."""
 
     def __init__(self) -> None:
         self._root: Path | None = None
@@ -293,14 +298,16 @@ class _Directories:
 
 
 def _memory() -> str | None:
-    """A file system in memory, unless ``TMPDIR`` is set. On a disk, each new store waits for syncs."""
+    """Returns a directory in memory for the caches, because on a disk each new store waits for syncs. Returns
+    None if ``TMPDIR`` is set, or if that directory is not writable or lacks space."""
     if "TMPDIR" in os.environ or not os.access(MEMORY, os.W_OK):
         return None
     return MEMORY if shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN else None
 
 
 def draw_roles(random: Random, is_lossless: bool) -> RoleSettings:
-    """Small sizes in most runs, so that copies, deletions and split messages happen within seconds."""
+    """Draws the role settings of a run. Most runs get small sizes, so that copies, deletions and split
+    messages happen within seconds."""
     settings = RoleSettings("", "", takeover_ms=random.choice((1000, 1000, 2000)), is_lossless=is_lossless)
     if random.random() < 0.1:
         return settings

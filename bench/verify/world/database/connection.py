@@ -1,4 +1,4 @@
-"""The port to the journal of one simulated process. Requests and answers take time, and may be lost."""
+"""One simulated process's connection to the journal. Requests and answers take time, and may be lost."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from quorate.shards.storage.database.journal import JournalError, JournalState, 
 T = TypeVar("T")
 
 SHORT_READS: Final = 100
-"""So many reads of a thousand end after a few records, as those of large records do."""
+"""The chance, per thousand, that a read returns only a few records, as it does when records are large."""
 
 
 @dataclass(frozen=True, slots=True)
 class Quality:
-    """How statements fare. Chances are per thousand."""
+    """The delays and failure rates of database statements. Chances are per thousand."""
 
     delay_ms: int = 2
-    """The longest time of a request, and of an answer."""
+    """The maximum delay of a request, and of an answer."""
     lost_requests: int = 0
     lost_answers: int = 0
     late: int = 0
@@ -36,12 +36,14 @@ class Quality:
 
 @dataclass(slots=True)
 class Conditions:
-    """The present faults of the link to the database. Faults of one kind may overlap, so most are counted."""
+    """The current faults of the link to the database. Faults of one kind may overlap, so most fields count
+    the active ones."""
 
     quality: Quality = Quality()
     outages: int = 0
     stalls: int = 0
-    """While the replica stalls, commits become visible and are reported as errors."""
+    """How many replica stalls are active. During a stall, commits become visible but are reported as
+    errors."""
     cuts: Counter[NodeId] = field(default_factory=Counter)
     held: list[Action] = field(default_factory=list)
     """Requests of processes that are cut off. They arrive when the cut ends."""
@@ -52,23 +54,23 @@ class Owner(Protocol):
 
     @property
     def number(self) -> NodeId:
-        """Its host."""
+        """The id of the process's host."""
 
     def run(self, action: Action) -> None:
         """Runs an action in the process."""
 
     def after(self, delay_ms: int, action: Action) -> None:
-        """The same after a delay by its clock."""
+        """Runs an action in the process after a delay, measured by the process's clock."""
 
     def asks(self) -> None:
-        """The process begins a statement."""
+        """Called when the process begins a statement."""
 
     def answered(self, error: JournalError | None) -> None:
-        """The statement has ended."""
+        """Called when a statement has ended. ``error`` is None if it succeeded."""
 
 
 class SimJournal:
-    """See :class:`quorate.shards.storage.database.journal.Journal`."""
+    """Implements :class:`quorate.shards.storage.database.journal.Journal` on the simulated database."""
 
     def __init__(
         self,
@@ -91,10 +93,11 @@ class SimJournal:
         self._open = Future()
         self._has_given_up = False
         self.commit: Commit | None = None
-        """The last append whose success the process has learned."""
+        """The last append that the process knows to have succeeded."""
 
     def give_up(self) -> None:
-        """Makes the open statement and all later ones fail, as the end of ``Connection.hurry`` does."""
+        """Fails the statement in progress and all later ones, as when the deadline of ``Connection.hurry``
+        passes."""
         self._has_given_up = True
         self._open.resume(error=JournalError("no answer before this process stopped"))
 
@@ -112,7 +115,7 @@ class SimJournal:
         self.commit = await self._ask(partial(self._append, record, former, timeline))
 
     def seek(self, timeline: int) -> None:
-        """The model has one primary at a time, so there is no other to find."""
+        """Does nothing: the model has one primary at a time, so there is no other server to find."""
 
     def _append(self, record: Record, former: bytes, timeline: int) -> Commit:
         self._server.append(record, former, timeline)
@@ -168,7 +171,8 @@ class SimJournal:
             self._deliver(partial(answer.resume, result, error))
 
     def _lose(self, answer: Future) -> None:
-        """Breaks the connection. Most often the process learns that before its timeout."""
+        """Breaks the connection. Usually the process gets an error at once; otherwise its statement times
+        out."""
         if self._random.randrange(8):
             self._deliver(lambda: answer.resume(error=JournalError("the connection was reset")))
 

@@ -1,18 +1,18 @@
-"""The kinds of faults of a cluster on a database. ``quorate.bench.verify.world.faults`` says how to write
-one.
+"""The kinds of faults of a cluster on a database. ``quorate.bench.verify.world.faults`` explains how to add a
+kind.
 
 - ``stop``: a process gets TERM
 - ``failpoint``: the writer dies within a message, a copy or a repair, or just after a commit or its takeover
-- ``cut_off``: a process's requests arrive when the cut ends
+- ``cut_off``: a process cannot reach the database; its requests arrive when the cut ends
 - ``depose``: the active process is cut off, and new clients come at the takeover
 - ``slow_database``; ``outage``: the database is down
 - ``lost_statements``: requests and answers are lost, and statements commit after their process got an error
 - ``stall_replica``: commits become visible, are not replicated, and are reported as errors
-- ``dump``: it must find a whole copy
+- ``dump``: a database dump, which must contain a complete copy of the store
 - ``sync_failover``: loses what was not replicated; ``async_failover``: loses up to 200 records more
 
-The other kinds are those of the world. In a run without ``async_failover``, the processes have
-``--database-failover lossless``. Random failovers never lose a takeover, since that is unsafe;
+The other kinds are shared with simulations of Raft clusters. In a run without ``async_failover``, the
+processes have ``--database-failover lossless``. Random failovers never lose a takeover, since that is unsafe;
 ``tests/simulation/test_database_scenes.py`` plays that case step by step.
 """
 
@@ -37,7 +37,7 @@ POINTS: Final = {
     "in_copy": "a copy has begun, and is not whole",
     "repairing": "it is sent again after a failover",
 }
-"""By name: the state in which the process dies."""
+"""For each failpoint name, the state in which the process dies."""
 
 
 def _nothing(random: Random, nodes: Nodes) -> Details:
@@ -76,7 +76,8 @@ def _stop(target: DatabaseCluster, details: Details) -> Course:
 
 
 def _die_there(target: DatabaseCluster, details: Details) -> Course:
-    """Only the writer passes the points, so all processes are armed."""
+    """Arms a failpoint in every running process. Only the writer reaches failpoints, and any process may be
+    the writer."""
     target.say(f"a process will die at {details['point']}, time {details['hits']}")
     were_up = [node for node in target.nodes if target.is_up(node)]
     for node in were_up:
@@ -100,7 +101,8 @@ def _cut_off(target: DatabaseCluster, details: Details) -> Course:
 
 
 def _depose(target: DatabaseCluster, details: Details) -> Course:
-    """The active process is cut off. At about the time of the takeover, new clients dial both nodes."""
+    """Cuts the active process off from the database. At about the time of the takeover, new clients dial both
+    nodes."""
     if (node := target.active) is not None:
         cut = _cut_off(target, {"node": node})
         next(cut)
@@ -136,7 +138,8 @@ def _stall(target: DatabaseCluster, details: Details) -> Course:
 
 
 def _dump(target: DatabaseCluster, details: Details) -> Course:
-    """A dump takes no lock that the journal waits for. It sees one moment, which must have a whole copy."""
+    """Simulates a database dump, and checks that it contains a complete copy of the store. A dump sees a
+    single instant, and takes no lock that blocks the journal."""
     server = target.server
     if server.rows:
         target.say("a dump begins")
@@ -147,8 +150,9 @@ def _dump(target: DatabaseCluster, details: Details) -> Course:
 
 
 def _fail_over(target: DatabaseCluster, details: Details) -> Course:
-    """The new primary lacks what was not replicated, and ``records`` before that. It has the last takeover,
-    unless a plan says ``loses_takeover``: the manual names that as a limit."""
+    """Fails the database over. The new primary lacks the unreplicated records, and ``records`` more before
+    them. It keeps the last takeover unless the plan sets ``loses_takeover``, a case that the manual lists as
+    a limitation."""
     server, goes_on = target.server, True
     if details["stall_ms"]:
         target.conditions.stalls += 1
@@ -180,4 +184,4 @@ DATABASE_KINDS: Final[dict[str, Kind]] = {
     "sync_failover": Kind(_sync_failover, _fail_over),
     ASYNC_FAILOVER: Kind(_async_failover, _fail_over),
 }
-"""By name."""
+"""The kinds of faults for a cluster on a database, by name."""

@@ -28,8 +28,8 @@ IMAGES_KEPT: Final = 16
 
 
 class Image:
-    """Everything in a cache at one moment. A store has a row for each slot, so most images are never read:
-    their cursors keep the moment."""
+    """A snapshot of everything in a cache. Reading it is costly, since a store has a row for each slot, and
+    most images are never compared. So it only opens cursors, which pin the contents."""
 
     def __init__(self, cache: Cache) -> None:
         self.store: Final = cache.store
@@ -52,9 +52,9 @@ class Commit(NamedTuple):
 
     record: Record
     batches: int
-    """Batches in the whole messages of its writer, up to this record."""
+    """How many batches the record's writer has committed in complete messages, up to this record."""
     lacked: Record | None
-    """An acknowledged record that the journal lacked."""
+    """An acknowledged record that the journal lacked at that time, or None."""
 
 
 class _Sums(NamedTuple):
@@ -62,7 +62,8 @@ class _Sums(NamedTuple):
     copied: int
     """The bytes of the copy that began last."""
     counted: int
-    """The bytes of all records, as if messages were not split. Tiny bodies would multiply them."""
+    """The bytes of all records, counted as if messages were not split. Otherwise the headers of tiny records
+    would inflate the total."""
     takeovers: int
 
 
@@ -74,15 +75,15 @@ class JournalChecks:
         self._turn_bytes: Final = turn_bytes
         self._events: Final = events
         self.acknowledged: Record | None = None
-        """The newest record that a node has taken for durable."""
+        """The newest record that a node has treated as durable."""
         self._sums: Final[dict[tuple[int, bytes], _Sums]] = {}
-        """By record, as of its commit."""
+        """Running totals as of each record's commit, by sequence number and writer."""
         self._copy_bytes = 0
         self._step_bytes = 0
-        """The largest copy and the largest step so far."""
+        """The size of the largest step so far. ``_copy_bytes`` is that of the largest copy."""
 
     def entered(self, record: Record) -> Commit:
-        """Checks the journal with its new last record."""
+        """Checks the journal after ``record`` was appended, and returns the state at that commit."""
         rows, acknowledged = self._server.rows, self.acknowledged
         if record.seq != len(rows):
             raise InvariantViolation(f"record {record.seq} enters behind record {len(rows) - 1}")
@@ -93,8 +94,9 @@ class JournalChecks:
         return Commit(record, self._sums_at(record.seq).batches, lacked)
 
     def relies_on(self, who: str, commit: Commit | None, batches: int) -> None:
-        """A node starts, or learns of a sync. ``commit``: its process's last successful append. ``batches``:
-        how many batches since the takeover the node now takes for durable."""
+        """Checks that what a node treats as durable is in the journal. Called when the node starts, or learns
+        of a sync. ``commit`` is its process's last successful append. ``batches`` is how many batches since
+        the takeover the node now treats as durable."""
         if commit is None or commit.batches < batches:
             had = 0 if commit is None else commit.batches
             raise InvariantViolation(f"{who} takes {batches} batches for durable, but has committed {had}")
@@ -155,8 +157,8 @@ class JournalChecks:
         return steps.steps_of(bodies[::-1], last.seq)
 
     def _check_size(self) -> None:
-        """The bound is that of the manual: two whole copies with the writes behind them, and one that is
-        under way. A takeover may interrupt a copy, which then takes its space, too."""
+        """Checks the journal's size against the bound in the manual: two complete copies with the writes
+        after them, plus one copy in progress. A copy that a takeover interrupted takes space, too."""
         rows = self._server.rows
         old, new = self._sums_at(rows[-1].first - 1), self._sums_at(len(rows))
         cycles = 2 + new.takeovers - old.takeovers
@@ -170,7 +172,7 @@ class JournalChecks:
 
 
 class CacheChecks:
-    """Compares caches with the store of the writer, as that was at the same record."""
+    """Compares caches with the writer's store as it was at the same record."""
 
     def __init__(self, server: Server, caches: Caches, events: Counter[str]) -> None:
         """``caches``: where to build cold caches."""
@@ -180,7 +182,7 @@ class CacheChecks:
         self._images: dict[tuple[int, bytes], Image] = {}
 
     def written(self, record: Record, image: Image) -> None:
-        """Notes the writer's store as of a record."""
+        """Remembers the contents of the writer's store as of a record."""
         self._images[record.seq, record.writer] = image
         if len(self._images) > IMAGES_KEPT:
             del self._images[next(iter(self._images))]

@@ -23,7 +23,8 @@ from quorate.shards.storage.database.steps import NODE_NAME
 
 
 class ActiveNode:
-    """See :class:`quorate.bench.verify.world.wires.Server`. All processes run the node with the same id."""
+    """The node that the active process runs. Implements :class:`quorate.bench.verify.world.wires.Server`.
+    Every process uses the same node id."""
 
     def __init__(
         self,
@@ -60,7 +61,7 @@ class ActiveNode:
         self._round_at: int | None = None
         self._last_round_at = -1
         self._rounds = 0
-        """Rounds in that millisecond."""
+        """How many rounds have run in the millisecond ``_last_round_at``."""
 
     def start(self, address: str, groups: int) -> None:
         """Loads the store, and bootstraps the cluster if the store is new."""
@@ -80,7 +81,7 @@ class ActiveNode:
             self._heap.at(at, lambda: self.run(lambda: self._round_due(at)))
 
     def synced(self, round_number: int) -> None:
-        """Tells the engine of a sync."""
+        """Notifies the engine that a round is durable."""
         self.engine.sync_done(round_number)
         self.wake(0)
 

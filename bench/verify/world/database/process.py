@@ -24,16 +24,17 @@ from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.store.rocks import RocksStore
 
 STOP_MS: Final = 1500
-"""How long a process that stops waits for the database."""
+"""How long a stopping process waits for the database."""
 STARTS_MS: Final = (*[5] * 6, *[50] * 6, *[300] * 3, 2500)
-"""A node takes up to one of these times to start."""
+"""Upper bounds for a node's startup time. Each start draws one."""
 IMAGE_MS: Final = 20
-"""The writer's store is noted at most this often, for comparisons with caches."""
+"""The minimum interval between snapshots of the writer's store, which caches are compared with."""
 COMPARE_MS: Final = 5000
-"""Each standby's cache is compared at most this often. So is a new cache, and at each start of the node."""
+"""The minimum interval between comparisons of a standby's cache with the writer's store. The writer checks a
+newly built cache at this interval, and whenever its node starts."""
 BALLAST_MS: Final = 50
 BALLAST_AT: Final = 4096
-"""A place behind the notes of all groups."""
+"""The offset of the filler note, past the notes of all groups."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,8 @@ class Shared:
 
 
 class SimProcess:
-    """See :class:`quorate.shards.storage.database.roles.Host`."""
+    """A simulated process that runs the real roles. Implements
+    :class:`quorate.shards.storage.database.roles.Host`."""
 
     def __init__(
         self,
@@ -75,7 +77,8 @@ class SimProcess:
         self.alive = True
         self.is_stopping = False
         self.compare_ms = 0
-        """When a cache is next compared with the writer's store: its own, or as the writer a new one."""
+        """The time of the next comparison with the writer's store. A standby compares its own cache; the
+        writer compares a newly built one."""
         self._who: Final = settings.name
         self._shared: Final = shared
         self._clock: Final = clock
@@ -100,19 +103,20 @@ class SimProcess:
         self._pause = Future()
         """The last thing that the roles waited for, other than the database."""
         self._tenure: object | None = None
-        """Stands for the node from the request to start it until it has stopped."""
+        """A token that identifies the current run of the node, from the request to start it until it has
+        stopped."""
         self._store: ShippingStore | None = None
         self._first_round = 0
         """The cache's last round at the takeover."""
         self._requested: int | None = None
         self._awaits_request = False
         self._image: Image | None = None
-        """The store when the roles last took its steps."""
+        """A snapshot of the store, from when the roles last collected its steps for the journal."""
         self._image_ms = 0
         self._ballast_ms = 0
         self._role = self.roles.role
         self._failing_ms: tuple[int, int] | None = None
-        """The first and the last of the errors in a row."""
+        """The times of the first and last of the current consecutive errors. None after a success."""
 
     # --- The process --------------------------------------------------------------------------------
 
@@ -128,11 +132,12 @@ class SimProcess:
             action()
 
     def after(self, delay_ms: int, action: Action) -> None:
-        """The same after a delay by the process's clock."""
+        """Runs an action in the process after a delay, measured by the process's clock."""
         self._shared.heap.after(self._clock.true_delay_ms(delay_ms), partial(self.run, action))
 
     def set_frozen(self, frozen: bool) -> None:
-        """Freezes the process, or resumes it; then it handles everything that came meanwhile, in order."""
+        """Freezes or resumes the process. On resuming, it runs the actions that arrived meanwhile, in
+        order."""
         self._frozen = frozen
         if not frozen:
             backlog, self._backlog = self._backlog, []
@@ -140,7 +145,7 @@ class SimProcess:
                 self.run(action)
 
     def terminate(self) -> None:
-        """Handles TERM: stops the node, and tells the roles."""
+        """Handles SIGTERM: stops the node, and wakes the roles so that they exit."""
         if not self.is_stopping:
             self.is_stopping = True
             self._end_node()
@@ -240,7 +245,7 @@ class SimProcess:
             self.after(self._random.randint(0, 1), self._pause.resume)
 
     async def wanted(self, timeout_ms: int) -> int | None:
-        if self._image is not None:  # The roles have committed all steps that they took.
+        if self._image is not None:  # The roles have committed all the steps that they collected.
             self._check_written(self._image, is_due=self._shared.heap.now_ms >= self.compare_ms)
             self._image = None
         if self.is_stopping:
@@ -287,7 +292,8 @@ class SimProcess:
     def changed(self, event: str, is_problem: bool) -> None:
         self._shared.trace(self._who, event)
         if self._role == ACTIVE != self.roles.role:
-            self.compare_ms = 0  # Later records would soon overwrite what a deposed node has left behind.
+            # Compare at once, before later records overwrite what the deposed node left in its cache.
+            self.compare_ms = 0
         self._role = self.roles.role
         if self.roles.lost_writes:
             raise InvariantViolation(f"{self._who}: {self.roles.lost_writes}")
@@ -307,7 +313,8 @@ class SimProcess:
         self._shared.journal_checks.relies_on(self._who, self._journal.commit, batches)
 
     def _check_written(self, image: Image, *, is_due: bool) -> None:
-        """Notes the store as of the last commit. ``is_due``: whether to compare a new cache with it."""
+        """Remembers ``image`` as the store at the last commit. If ``is_due``, also compares a newly built
+        cache with it."""
         commit, checks = self._journal.commit, self._shared.cache_checks
         if commit is not None:
             checks.written(commit.record, image)

@@ -13,14 +13,16 @@ SINCE_RECORDS: Final = 4000
 
 
 class Row(NamedTuple):
-    """A record, and the journal after its commit. A failover thus takes deletions back, too."""
+    """A record, with the state of the journal after its commit. So a failover that drops rows also undoes
+    their deletions."""
 
     record: Record
     written_ms: int
     first: int
-    """The oldest record that is not deleted."""
+    """The sequence number of the oldest record that is not deleted."""
     began: int
-    """The record with which the last copy began, whole or not."""
+    """The sequence number of the record at which the last copy began, whether or not that copy is
+    complete."""
     total: int
     """The bytes of all records so far."""
 
@@ -29,7 +31,7 @@ class _Stored(NamedTuple):
     report: Report
     written_ms: int
     behind: int
-    """The newest record at that time."""
+    """The sequence number of the newest record when the report was written."""
 
 
 class Server:
@@ -38,12 +40,12 @@ class Server:
     def __init__(self, heap: Heap) -> None:
         self._heap: Final = heap
         self.rows: list[Row] = []
-        """Record ``n`` is at ``n - 1``, even if it is deleted."""
+        """All rows, including deleted ones. Record ``n`` is at index ``n - 1``."""
         self.timeline = 1
         self.replicated = 0
-        """The newest record that a synchronous replica has."""
+        """The sequence number of the newest record that the synchronous replica has."""
         self.former: Final[list[list[Row]]] = []
-        """The rows of earlier primaries that had more than their successors."""
+        """The rows of each previous primary that had more records than its successor."""
         self._reports: dict[bytes, _Stored] = {}
 
     @property
@@ -59,14 +61,15 @@ class Server:
     # --- Statements ---------------------------------------------------------------------------------
 
     def create(self, first: Record) -> None:
-        """If another process was quicker, its journal stays."""
+        """Creates the journal with its first record. Does nothing if another process has already created
+        it."""
         if not self.rows:
             record = first._replace(timeline=self.timeline)
             self.rows.append(Row(record, self._heap.now_ms, 1, 1, len(first.body) + RECORD_BYTES))
             self.replicated = 1
 
     def append(self, record: Record, former: bytes, timeline: int) -> None:
-        """``journal_append``, up to the wait for the replica."""
+        """Models the SQL function ``journal_append``, except for its wait for the replica."""
         newest = self._newest()
         if timeline != self.timeline:
             raise JournalError("the database has failed over")
@@ -79,18 +82,19 @@ class Server:
         self.rows.append(Row(record, self._heap.now_ms, first, began, total))
 
     def _needed(self, record: Record) -> int:
-        """Where the whole copy before the last one begins. PostgreSQL takes several appends to delete all
-        that lies before it."""
+        """Returns the sequence number at which the second-newest complete copy begins. Earlier records can be
+        deleted, which takes PostgreSQL several appends."""
         return self.rows[record.base - 2].record.base if record.base > 1 else 0
 
     def since(self, seq: int, count: int = SINCE_RECORDS) -> list[Record]:
-        """``journal_since``, with at most ``count`` records."""
+        """Models the SQL function ``journal_since``. Returns at most ``count`` records."""
         start = max(seq, self._newest().first) - 1
         records = (row.record for row in self.rows[start : start + count])
         return [one._replace(body=one.body if one.seq > seq else b"", turns=False) for one in records]
 
     def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
-        """``journal_look``."""
+        """Models the SQL function ``journal_look``: stores ``report``, deletes the reports in ``forget``, and
+        returns the journal's state."""
         newest, now_ms, rows = self._newest(), self._heap.now_ms, self.rows
         if report is not None:
             lag_ms = now_ms - rows[report.applied].written_ms if report.applied < len(rows) else 0
@@ -113,7 +117,7 @@ class Server:
 
     @property
     def last_takeover(self) -> int:
-        """The first record of the last writer."""
+        """The sequence number of the current writer's first record."""
         writer = self.head.writer
         return next(row.record.seq for row in self.rows if row.record.writer == writer)
 
@@ -127,7 +131,7 @@ class Server:
             self._reports = {key: one for key, one in self._reports.items() if one.behind < last}
 
     def bring_back(self, rows: list[Row]) -> None:
-        """Makes the server primary again on which the last of these rows was written."""
+        """Makes the server that wrote the last of these rows the primary again, with exactly these rows."""
         self.rows, self.replicated, self.timeline = list(rows), len(rows), rows[-1].record.timeline
         self._reports.clear()
 
