@@ -1,9 +1,9 @@
-"""The replicated half of elections.
+"""The replicated state machine of elections.
 
 Leadership is a grant, like that of a lock: a session's number, and the term, which is the revision of the
 command that granted it. Readers check whether the session is alive, so the log entry that ends a session ends
-its leadership at once. Candidates wait in a line (see ``line``), ordered by a rank that PROMOTE and DEMOTE
-change. A candidate's id is the revision at which it began to campaign.
+its leadership at once. Candidates wait in a queue (see ``line.py``), ordered by a rank that PROMOTE and
+DEMOTE change. A candidate's id is the revision at which it began to campaign.
 
 The command that ends a term makes the first candidate with a living session the leader. If it meets many
 candidates of ended sessions, a timer continues. A leader learns that it was deposed from the deferred reply
@@ -27,7 +27,7 @@ from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64, Type
 
 DATA_BYTES_MAX: Final = 64 * 1024
-"""The size of a candidate's encoded data."""
+"""The maximum size of a candidate's encoded data."""
 
 
 class Op:
@@ -51,24 +51,28 @@ class QueryOp:
 
 
 LED: Final = 16
-"""The kind of the event of a new leader. Its value: term, session and id, 8 bytes each, and data."""
+"""The kind of the event that announces a new leader. The event's value has the term, the session and the
+candidate's id, 8 bytes each, followed by the candidate's data."""
 VACANT: Final = 17
-"""The kind of the event when there is no leader any more. It has no value."""
+"""The kind of the event that announces that there is no leader any more. The event has no value."""
 
 _STATE_TABLE: Final = 0
 _LEADER: Final = b"l"
-"""The row with the leader's part of the value of ``LED``."""
+"""The key of the row that describes the current leader, in the same format as the value of a ``LED``
+event."""
 _IDS: Final = 1
-"""Candidate's id → its rank in the line."""
+"""The table that maps a candidate's id to its rank in the queue of candidates."""
 _LINE: Final = Line(2)
-"""The candidates by rank, with their ids and data."""
+"""The queue of waiting candidates, ordered by rank, with their ids and data."""
 
 _RANK_MIDDLE: Final = 1 << 63
 _STATE: Final = struct.Struct(">QQQQQI")
 LED_HEAD: Final = struct.Struct(">QQQ")
-"""Term, session and id; the data follow."""
+"""The header of a ``LED`` event's value: the term, the session and the candidate's id. The candidate's data
+follow it."""
 CANDIDATE: Final = struct.Struct(">QQ")
-"""Session and id, followed by the data; in the answer to CAMPAIGN, term and id."""
+"""The header of a listed candidate: its session and its id, followed by its data. The answer to CAMPAIGN uses
+the same format for the term and the id."""
 LENGTH: Final = struct.Struct(">I")
 _BAD_OP: Final = bad_op("election")
 _TERM: Final = Number("term")
@@ -77,18 +81,19 @@ _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many stand in this election
 
 
 class _State(NamedTuple):
-    """A row of ``_STATE_TABLE``. The waiter of an ATTEND may follow it."""
+    """An election's state, as stored in ``_STATE_TABLE``. If the leader has a pending ATTEND command, its
+    waiter id (``attends``) follows the fixed fields."""
 
     session: int = 0
-    """The leader's session; 0: there is no leader."""
+    """The leader's session, or 0 if there is no leader."""
     term: int = 0
-    """The last term."""
+    """The most recent term."""
     id: int = 0
     """The candidate id of the current or last leader."""
     low: int = _RANK_MIDDLE
-    """All ranks are higher than this."""
+    """A lower bound for ranks: every waiting candidate has a higher rank."""
     high: int = _RANK_MIDDLE
-    """The highest rank."""
+    """The highest rank that a candidate has been given."""
     waiting: int = 0
     """The number of candidates, including those of ended sessions."""
     attends: bytes = b""
@@ -110,7 +115,7 @@ def _leads(view: View, state: _State) -> bool:
 
 
 def _leave(ctx: Context, entry: LineEntry) -> None:
-    """Removes a candidate from the line."""
+    """Removes a candidate from the queue and from the index of ids."""
     _LINE.remove(ctx, entry)
     ctx.table(_IDS).delete(entry.load[: U64.size])
 
@@ -269,7 +274,7 @@ _ARRANGEMENTS: Final[dict[int, Callable[[Context, _State, int], Result]]] = {
 
 
 class ElectionMachine(Machine):
-    """The replicated half of :class:`Election`."""
+    """The replicated state machine behind :class:`Election`."""
 
     TYPE = Type.ELECTION
     NAME = "election"
@@ -391,26 +396,28 @@ class ElectionMachine(Machine):
         return Code.OK, LENGTH.pack(len(shown)) + shown + page
 
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
-        """Whether there is a leader or a candidate, or the call waits for the end of a term."""
+        """Returns whether a command would have to wait. ATTEND always does, and CAMPAIGN does if there is a
+        leader or a candidate."""
         return op != Op.CAMPAIGN or next(self.claims(view), None) is not None
 
     def keeper(self, view: View) -> int | None:
-        """The leader."""
+        """Returns the leader's session, for which a deletion must wait, or None if there is no leader."""
         return _state(view).session or None
 
     def is_awaited(self, view: View) -> bool:
-        """Whether it has candidates."""
+        """Returns whether any candidate is waiting."""
         return _state(view).waiting > 0
 
     def draining(self, ctx: Context) -> None:
-        """Tells the leader that its term is over. The next one begins only when it has resigned."""
+        """Notifies the leader that its term is over, because the election is being deleted. The next term
+        begins only after that leader has resigned."""
         state = _state(ctx)
         if state.attends:
             ctx.answer(state.attends, OK)
             _save(ctx, state._replace(attends=b""))
 
     def claims(self, view: View) -> Iterator[Claim]:
-        """The leader, and the candidates by rank."""
+        """Yields the leader's claim, and then those of the waiting candidates by rank."""
         state = _state(view)
         if _leads(view, state):
             yield Claim(state.session, False, "", b"", state.term)
@@ -425,12 +432,13 @@ class ElectionMachine(Machine):
             _elect(ctx, state)
 
     def list_grants(self, view: View, session: int) -> list[Release]:
-        """The term, if the session leads."""
+        """Returns the session's term as a grant if the session leads, and otherwise an empty list."""
         state = _state(view)
         return [Release(Op.RESIGN, [state.term])] if state.session == session else []
 
     def session_ended(self, ctx: Context, session: int) -> bool:
-        """Ends the session's term, then removes a slice of its candidates."""
+        """Ends an ended session's term, then removes a batch of its candidates. Returns True if none is
+        left."""
         state = _state(ctx)
         if state.session == session:
             _elect(ctx, state)
@@ -443,7 +451,8 @@ class ElectionMachine(Machine):
         return len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
-        """Removes a candidate or an ATTEND, or ends the term that was granted."""
+        """Removes the waiter of a cancelled CAMPAIGN or ATTEND. If the CAMPAIGN has already won, ends its
+        term."""
         state = _state(ctx)
         if granted is not None:
             if len(granted) == CANDIDATE.size:

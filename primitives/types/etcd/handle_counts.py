@@ -12,7 +12,7 @@ from typing import Final
 from quorate.primitives.types.etcd.wire import EtcdFlag, EtcdRange
 
 KNOWN_MAX: Final = 64
-"""The number of ranges in the cache."""
+"""The maximum number of ranges in the cache."""
 ENTRIES_MIN: Final = 500
 """A range with fewer entries is not cached."""
 BOUNDS_BYTES_MAX: Final = 4096
@@ -21,7 +21,7 @@ _LAST: Final = b"\x00"
 
 
 class Counts:
-    """The sizes of the unread remainders of recent listings."""
+    """A cache of how many entries recent listings have left to read."""
 
     __slots__ = ("_known",)
 
@@ -39,7 +39,7 @@ class Counts:
 
     def may_know(self, asked: EtcdRange) -> bool:
         """Returns whether :meth:`nearest` is likely to find a match. If ``asked`` names no revision, this
-        assumes the most recently cached one."""
+        assumes the revision of the most recently cached range."""
         if not self._known or not asked.range_end:
             return False
         return self.nearest(asked._replace(revision=asked.revision or self._known[0][0])) is not None
@@ -68,7 +68,7 @@ class Counts:
                 below = other, total
             elif other > bound and (above is None or other < above[0]):
                 above = other, total
-        # The pages in between were read at other nodes.
+        # No exact match: the pages between the cached bound and this one were read at other nodes.
         if is_reversed:
             return None if above is None or bound <= asked.key else (above[1], bound, above[0], -1)
         if below is None or (asked.range_end != _LAST and asked.range_end <= bound):

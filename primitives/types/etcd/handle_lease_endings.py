@@ -1,7 +1,7 @@
 """Client calls that wait until a lease of a key space has ended with all its entries.
 
-A command removes only a slice of a lease's entries, and timers remove the others. These calls poll until
-that is done, which works at every level of the cluster.
+A command removes only a batch of a lease's entries, and timers remove the others. These calls poll until
+that is done, which works at every feature level of the cluster.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ def is_whole(revoked: Answer) -> bool:
 async def wait_for_kv_lease(query: Query, lease: int) -> None:
     """Waits until an ended lease of a ``kv`` key space has no entries."""
     args = [lease, b"", 1, False]
-    while _has_keys(await query(kv_machine.QueryOp.LEASE_KEYS, args, b"")):  # noqa: ASYNC110  # It is remote.
+    # Polls, because the state is remote.
+    while _has_keys(await query(kv_machine.QueryOp.LEASE_KEYS, args, b"")):  # noqa: ASYNC110
         await anyio.sleep(POLL_S)
 
 
@@ -46,7 +47,8 @@ async def wait_for_etcd_lease(query: Query, lease: int) -> None:
 async def grant_etcd_lease(
     command: Callable[[int, list[Any]], Awaitable[Answer]], query: Query, lease: int, ttl_s: int
 ) -> Answer:
-    """Sends GRANT, and repeats it while an ended lease with entries still has the id."""
+    """Sends GRANT, and retries while the id still belongs to an ended lease whose entries are being
+    removed."""
     while True:
         answer = await command(etcd_machine.Op.GRANT, [lease, ttl_s])
         if answer.code == Code.OK or await _exists(query, lease):

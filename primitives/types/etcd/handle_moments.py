@@ -71,7 +71,8 @@ def _is_whole(step: Any, result: Any) -> bool:
 
 
 class _Moments:
-    """Reconstructs the result of each step that ran, in order."""
+    """Reconstructs the result of each step that a transaction ran, by replaying the earlier steps on the
+    state before the transaction."""
 
     __slots__ = ("_before", "_changes", "_is_bare", "_reading", "_revision")
 
@@ -85,7 +86,8 @@ class _Moments:
         """The steps so far that have changed something."""
 
     async def outcome(self, transaction: EtcdTransaction, told: EtcdOutcome) -> EtcdOutcome:
-        """Completes ``told``, the cluster's outcome for a transaction or a nested one."""
+        """Fills in the results that are missing from ``told``, the cluster's outcome for a transaction or for
+        a nested transaction."""
         ran = zip(transaction.then if told.held else transaction.otherwise, told.results, strict=True)
         return EtcdOutcome(told.held, tuple([await self._result(*one) for one in ran]))
 

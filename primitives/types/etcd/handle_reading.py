@@ -44,11 +44,12 @@ Take = Callable[[Sequence[EtcdEntry]], object]
 PAGE_ENTRIES: Final = 2000
 """The maximum number of entries in one answer, so that a query does not block the node for long."""
 HOLD_S: Final = 1.0
-"""The interval at which a long read renews the hold on its revision."""
+"""The interval at which a long read renews the hold that protects its revision from compaction."""
 ENTRY_BYTES: Final = 200
 """The estimated memory of an entry, without its key and value."""
 ATTEMPTS_MAX: Final = 5
-"""How often a read of the current revision is tried if compactions overtake it."""
+"""The maximum number of attempts of a read at the current revision, when compactions keep removing that
+revision during the read."""
 _KEPT: Final = {
     QueryOp.RANGE: QueryOp.RANGE_KEPT,
     QueryOp.COUNT: QueryOp.COUNT_KEPT,
@@ -109,9 +110,9 @@ class Reading:
         counts: Counts | None = None,
         bytes_max: int = 0,
     ) -> None:
-        """``query`` is like :func:`ask`. With ``command``, a long read holds its revision. ``counts`` avoids
-        counting the same entries again. The read raises TooLarge if its entries exceed ``bytes_max``; 0 is no
-        limit."""
+        """``query`` sends a query, as :func:`ask` does. If ``command`` is given, a long read uses it to
+        protect its revision from compaction. ``counts`` is a cache that avoids counting the same entries
+        again. The read raises TooLarge if its entries exceed ``bytes_max``; 0 means no limit."""
         self._query: Final = query
         self._command = command
         self._counts: Final = counts
@@ -120,7 +121,7 @@ class Reading:
         self._held_s = 0.0 if command is None else anyio.current_time()
         self._is_compacted = False
         self.is_overtaken = False
-        """Whether the revision was removed during the read."""
+        """Whether the read's revision was removed during the read, as by a compaction."""
 
     async def ask(self, op: int, args: list[Any], body: bytes, kept: int = 0) -> Answer | None:
         """Sends a RANGE, COUNT or AT query. ``kept`` is the revision of a read in progress, which may have
@@ -135,11 +136,11 @@ class Reading:
                 except Compacted:
                     self._is_compacted = True
             return await self._query(_KEPT[op], args, body)
-        except (Compacted, UpgradeNeeded) as error:  # Older releases keep nothing.
+        except (Compacted, UpgradeNeeded) as error:  # Older releases do not keep compacted revisions.
             raise self.overtaken() from error
 
     def overtaken(self) -> Compacted:
-        """Notes that the revision is gone, and returns the error."""
+        """Records that the read's revision no longer exists, and returns the Compacted error to raise."""
         self.is_overtaken = True
         return Compacted(Refusal.COMPACTED)
 
@@ -153,7 +154,8 @@ class Reading:
         self._held_s = anyio.current_time()
 
     def pile_up(self, entries: Sequence[EtcdEntry]) -> None:
-        """Counts entries that stay in memory until the read ends against its memory limit."""
+        """Charges ``entries`` to this read's memory limit. Use it for entries that stay in memory until the
+        read ends."""
         if self._bytes_max:
             self.pile_bytes(sum([len(entry.key) + len(entry.value) + ENTRY_BYTES for entry in entries]))
 
@@ -168,15 +170,16 @@ class Reading:
             raise TooLarge(f"an answer of more than {self._bytes_max} bytes: read it with a limit")
 
     async def scan(self, asked: EtcdRange, take: Take) -> None:
-        """Passes the entries of a range to ``take``, and keeps none. Its revision may be compacted."""
+        """Passes the entries of a range to ``take``, page by page, without keeping them. The range's revision
+        may already be compacted, as long as the cluster still keeps it."""
         pages = Pages(self, asked._replace(flags=asked.flags | EtcdFlag.UNCOUNTED), is_kept=True)
         while not pages.is_done:
             take((await pages.next()).entries)
 
     async def range(self, asked: EtcdRange, *, is_kept: bool = False) -> tuple[int, EtcdPage]:
         """Reads a whole range, up to its limit. Returns the current revision and one page, whose ``after`` is
-        set only if the limit has cut it short. ``is_kept``: even the first query accepts a compacted revision
-        that is still kept."""
+        set only if the limit has cut it short. With ``is_kept``, even the first query accepts a compacted
+        revision that the cluster still keeps."""
         limit, counts = asked.limit, self._counts
         lists_all = not asked.flags & EtcdFlag.COUNT_ONLY and not any(asked[5:])
         counts_later = lists_all and (not limit or (counts is not None and counts.may_know(asked)))
@@ -217,7 +220,7 @@ class Reading:
         return total if start == end else total + sign * await self.count(start, end, asked.revision)
 
     async def count(self, key: bytes, range_end: bytes, revision: int) -> int:
-        """Counts the entries of a range at a revision, which may be compacted."""
+        """Counts the entries of a range at a revision, which may be compacted but must still be kept."""
         total = 0
         while key:
             answer = await self.ask(QueryOp.COUNT, [revision], encode_keys(key, range_end), revision)
@@ -229,15 +232,16 @@ class Reading:
 
 
 class Pages:
-    """The pages of a range, all as they were at one revision."""
+    """Reads a range page by page. All pages show the same revision."""
 
     __slots__ = ("_asked", "_kept", "_reading", "is_done", "present", "revision")
 
     def __init__(self, reading: Reading, asked: EtcdRange, *, is_kept: bool = False) -> None:
-        """``is_kept`` is as for :meth:`Reading.range`."""
+        """With ``is_kept``, even the first page may be read at a compacted revision that the cluster still
+        keeps."""
         self._reading: Final = reading
         self._asked = asked
-        """The part that is left to read."""
+        """The part of the range that is left to read."""
         self._kept = asked.revision if is_kept else 0
         self.is_done = False
         """Whether no page is left."""
@@ -263,8 +267,9 @@ class Pages:
 
 
 async def until_whole(begin: Callable[[int], Reading], read: Callable[[Reading], Awaitable[T]]) -> T:
-    """Runs ``read``, and retries it if a compaction overtakes it. ``begin`` creates each attempt's Reading
-    from the number of earlier attempts. A read at an explicit revision raises Compacted in its retry."""
+    """Runs ``read``, and retries it if a compaction removes its revision while it runs. ``begin`` creates
+    each attempt's :class:`Reading` from the number of earlier attempts. A read at an explicit revision raises
+    Compacted in its retry."""
     for attempt in range(ATTEMPTS_MAX):
         reading = begin(attempt)
         try:
@@ -320,7 +325,8 @@ class EtcdEntries(Paged[EtcdEntry]):
         *,
         is_kept: bool = False,
     ) -> None:
-        """Yields nothing if ``asked`` is None. ``is_kept`` is as for :meth:`Reading.range`."""
+        """Yields nothing if ``asked`` is None. With ``is_kept``, even the first page may be read at a
+        compacted revision that the cluster still keeps."""
         super().__init__()
         reading = Reading(partial(ask, port, ref, read=read))
         self._pages: Final = None if asked is None else Pages(reading, asked, is_kept=is_kept)

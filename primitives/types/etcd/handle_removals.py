@@ -21,7 +21,7 @@ class EarlierSteps:
         self._keys: Final[dict[bytes, EtcdEntry | None]] = {}
         self._ranges: Final[list[EtcdRange]] = []
         self._overlapping: list[EtcdRange] = []
-        """The earlier ranges that share keys with the last one."""
+        """The earlier removed ranges that overlap the most recently removed range."""
 
     def change(self, key: bytes, entry: EtcdEntry | None) -> None:
         """Records that a key was put or, if ``entry`` is None, removed."""

@@ -44,11 +44,12 @@ PAUSE_S_MAX: Final = 0.25
 PASSING: Final = (CLEANING, OUTDATED)
 """The error texts of temporary refusals, after which the transaction is retried."""
 _RANGES_MAX: Final = 2
-"""A read-only transaction with more ranges is sent as a large one, whose lower scan limit ends them early."""
+"""A read-only transaction with more ranges than this is sent as READ_LARGE, whose lower scan limit cuts the
+ranges short."""
 
 
 class Sent(NamedTuple):
-    """The cluster's answer."""
+    """The cluster's decoded answer to a transaction."""
 
     revision: int
     outcome: EtcdOutcome
@@ -89,7 +90,7 @@ def _decoded(transaction: EtcdTransaction, answer: Answer, *, is_bare: bool = Fa
 
 
 async def send_once(command: Command, transaction: EtcdTransaction) -> Sent:
-    """Sends a transaction as it is."""
+    """Sends a transaction unchanged, in a single command and without retries."""
     return _decoded(transaction, await command(Op.TRANSACT, [], _encoded(transaction)))
 
 
@@ -106,9 +107,9 @@ class Sender:
         query: Query | None = None,
         is_wide: bool = False,
     ) -> None:
-        """``reading`` is as ``begin`` for ``until_whole``. With ``query``, a read-only transaction is sent as
-        a query instead of a command. ``is_wide``: the caller limits the number of steps itself, and may
-        permit more than etcd's default."""
+        """``reading`` creates the :class:`Reading` for each attempt of a read, from the number of earlier
+        attempts. With ``query``, a read-only transaction is sent as a query instead of a command. ``is_wide``
+        means that the caller limits the number of steps itself, and may permit more than etcd's default."""
         self._command: Final = command
         self._reading: Final = reading
         self._query: Final = query
@@ -122,7 +123,8 @@ class Sender:
             is_large = sum(isinstance(s, EtcdRange) and bool(s.range_end) for s in steps) > _RANGES_MAX
         else:
             is_large = self._is_wide and (len(transaction.then) > WIDTH_MAX or len(steps) > STEPS_MAX)
-        # A command's limits count entries, and comparing the values of a range may read gigabytes.
+        # Checks of a range's values are evaluated by the client: a command's limits count only entries, and
+        # comparing their values may read gigabytes.
         has_large, is_bare = True, any(check.target == EtcdTarget.VALUE for check in to_judge(transaction))
         if is_bare:
             body, is_large = _encoded(_bare(transaction)), True
@@ -160,12 +162,12 @@ class Sender:
         if len(body) > REQUEST_BYTES_MAX:
             raise TooLarge(f"a transaction and the keys that decide its checks have {len(body)} bytes")
         answer = await self._query(query, args, body) if is_read and self._query is not None else None
-        # A query finds no key space before its first write.
+        # The query returns None if the key space does not exist yet. The command then creates it.
         return answer or await self._command(command, args, body)
 
     async def _judge(self, transaction: EtcdTransaction) -> tuple[int, bytes]:
-        """Reads the ranges that need verdicts. Returns the revision that it read, and the encoded
-        verdicts."""
+        """Evaluates the transaction's checks of ranges at the client, by reading these ranges. Returns the
+        revision that it read, and the encoded results (verdicts)."""
         checks = to_judge(transaction)
 
         async def judge(reading: Reading) -> tuple[int, bytes]:

@@ -35,8 +35,8 @@ again."""
 Read = Callable[[EtcdRange], Awaitable[EtcdPage]]
 Scan = Callable[[EtcdRange, Take], Awaitable[object]]
 _Rank = tuple[Any, int, EtcdEntry]
-"""An entry's sort key: an entry that comes earlier has a greater rank. The number breaks ties by key
-order."""
+"""An entry's sort key, followed by a number that breaks ties by key order, and the entry. An entry that comes
+earlier in the answer has a greater rank."""
 
 
 class SortedRange(NamedTuple):
@@ -46,10 +46,10 @@ class SortedRange(NamedTuple):
     asked: EtcdRange
     """The entries to choose from."""
     target: int
-    """An :class:`EtcdTarget` other than LEASE."""
+    """The field to sort by: an :class:`EtcdTarget` other than LEASE."""
     is_descending: bool
     limit: int
-    """The maximum number of entries in the answer; 0: all."""
+    """The maximum number of entries in the answer, or 0 for no limit."""
     has_values: bool
 
 
@@ -73,13 +73,14 @@ class _Reversed(bytes):
 
 
 class _Best:
-    """The best entries of one pass over a range."""
+    """Collects the entries that sort first during one pass over a range, within limits on their count and
+    size."""
 
     def __init__(
         self, wanted: SortedRange, reading: Reading, behind: _Rank | None, count_max: int, bytes_max: int
     ) -> None:
-        """``behind`` is the rank of the last entry that earlier passes selected. A ``count_max`` of 0 is no
-        limit."""
+        """``behind`` is the rank of the last entry that earlier passes selected. A ``count_max`` of 0 means
+        no limit."""
         self._wanted: Final = wanted
         self._reading: Final = reading
         self._behind: Final = behind
@@ -101,7 +102,8 @@ class _Best:
         return number if is_descending else -number
 
     def take(self, entries: Sequence[EtcdEntry]) -> None:
-        """Considers the next entries. Raises TooLarge if their keys alone exceed the read's memory limit."""
+        """Adds the next entries of the range, and drops the worst entries beyond the limits. Raises TooLarge
+        if the keys alone exceed the read's memory limit."""
         heap = self._heap
         for entry in entries:
             self._seen += 1

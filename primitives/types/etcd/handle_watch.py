@@ -53,10 +53,11 @@ def _whole(key: bytes, content: bytes) -> bytes:
 
 
 class EtcdChanges:
-    """The events of an etcd key space after a revision, if one is given. Implements ``WatchPort``.
+    """A stream of an etcd key space's events, which starts after a given revision or else now. Implements
+    ``WatchPort``.
 
-    If a large range was removed at once, its keys are read at the revision before, so that each has its
-    event."""
+    If a large range was removed at once, its keys are read at the revision before, so that each key gets its
+    own event."""
 
     __slots__ = (
         "_earlier",
@@ -80,15 +81,16 @@ class EtcdChanges:
         self._revision: Final = revision
         self._previous: Final[bool] = options["previous"]
         self._oldest = 0
-        """The oldest readable revision, if the watch begins with it; otherwise 0. As in etcd, its events have
-        no previous entries."""
+        """The oldest readable revision, if the watch begins with it; otherwise 0. As in etcd, the events of
+        that revision have no previous entries."""
         self._is_prefix: Final = options["key"] is None
         self._filter: Final[bytes] = (options["prefix"] if self._is_prefix else options["key"]) or b""
         self._ready: Final[deque[StreamEvent]] = deque()
         self._earlier = EarlierSteps()
         self._removed: StreamEvent | None = None
         """The event of a range deletion whose keys are still to be read."""
-        if len(self._filter) > KEY_BYTES_MAX:  # Nodes refuse longer filters; _wants() checks the rest.
+        # Nodes refuse longer filters, so send a prefix, and match the full filter here.
+        if len(self._filter) > KEY_BYTES_MAX:
             options = {**options, "key": None, "prefix": self._filter[:KEY_BYTES_MAX]}
         self._options: Final = options
         self._stream: WatchPort = port.watch(ref, **options)
@@ -183,7 +185,8 @@ class EtcdChanges:
         found: list[StreamEvent] = []
         entries = EtcdEntries(self._port, self._ref, self._watched(asked), is_kept=True)
         listed = [entry async for entry in entries]
-        put = self._earlier.remove(asked)  # Only after the last await: a cancelled call is repeated.
+        # This changes state, so it must come after the last await: a cancelled call is repeated.
+        put = self._earlier.remove(asked)
         for entry in merge((entry for entry in listed if self._earlier.has_left(entry.key)), put):
             key = entry.key
             old = None

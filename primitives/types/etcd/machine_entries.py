@@ -22,7 +22,7 @@ from quorate.primitives.wire.limits import PAGE_BYTES_MAX
 from quorate.primitives.wire.records import U32
 
 PASSED_MAX: Final = 5000
-"""The number of entries that one page or one count may scan."""
+"""The maximum number of entries that one page or one count may scan."""
 _LAST: Final = b"\x00"
 """The range end that means no upper bound."""
 _NOTHING: Final = PAGE.pack(0, 0)
@@ -60,7 +60,7 @@ def numbers_of(row: bytes) -> tuple[int, int, int, int]:
 
 
 def encoded(view: View, key: bytes, row: bytes, *, values: bool = True) -> bytes:
-    """Encodes an entry for an answer, without its value unless ``values``."""
+    """Encodes an entry for an answer. If ``values`` is false, the entry's value is left empty."""
     value = value_of(view, row) if values else b""
     return b"".join((row[EVENT_ID_BYTES:], U32.pack(len(key)), key, U32.pack(len(value)), value))
 
@@ -145,8 +145,8 @@ def _revisions_pass(asked: EtcdRange, mod: int, created: int) -> bool:
 
 
 def read_range(view: View, asked: EtcdRange, at: int, passing: Passing | None = None) -> bytes:
-    """Encodes a page of a range, as it was at the group's revision ``at`` (0: now). A transaction gives its
-    scan budget as ``passing``, which raises ``Busy`` when it is exceeded."""
+    """Reads and encodes a page of a range, as it was at the Raft group's revision ``at`` (0 for the current
+    state). A transaction gives its scan budget as ``passing``, which raises ``Busy`` when it is exceeded."""
     flags = asked.flags
     lists, values = not flags & EtcdFlag.COUNT_ONLY, not flags & EtcdFlag.KEYS_ONLY
     if not asked.range_end:

@@ -73,7 +73,8 @@ _PASSED_MAX: Final = 3000
 _READ_MAX: Final = 20_000
 """The number of entries that a read-only transaction may scan, unless it is a large one."""
 _CHECKED_MAX: Final = 1000
-"""The number of entries that checks scan before they fall back on their verdicts."""
+"""The number of entries that a transaction's checks may scan. Beyond it, they use the verdicts that the
+client has computed."""
 LARGE_REMOVALS_MAX: Final = 256
 """The number of range deletions that may wait for their cleanup after a large transaction."""
 _LARGE_SINGLES_MAX: Final = 1000
@@ -141,7 +142,7 @@ def _check_key(key: bytes, range_end: bytes) -> None:
 
 
 class _Changed:
-    """The keys that steps put and remove."""
+    """The keys and ranges that a transaction's steps put or remove, for detecting duplicates."""
 
     __slots__ = ("put", "ranges", "removed")
 
@@ -278,12 +279,12 @@ class _Writing(_Reading):
     def __init__(self, ctx: Context, passing: Passing, verdicts: Verdicts | None) -> None:
         super().__init__(ctx, passing)
         self._verdicts: Final = verdicts
-        """None unless the transaction is a large one."""
+        """The client's verdicts on the ranges of a large transaction, or None for an ordinary transaction."""
         self._removals_max = REMOVALS_MAX
         self._ctx: Final = ctx
         self._revision: Final = etcd_revisions.present(ctx) + 1
         self._gone: Final = HEAD.pack(self._revision, 0, 0, 0)
-        """The head in the events of removed entries."""
+        """The head (revisions, version and lease) that the events of removed entries carry."""
         self._puts = 0
         self._removals = 0
         self._is_sole = False
@@ -292,7 +293,8 @@ class _Writing(_Reading):
         """The number of rows left for deleting the entries of ranges one by one."""
 
     def prepare(self, plan: _Plan) -> None:
-        """Raises :class:`Refused` if one of the steps cannot run."""
+        """Checks that all steps can run, and computes their budget of rows. Raises :class:`Refused` if a step
+        cannot run."""
         ranges = self._look_through(plan)
         self._check_revisions(plan)
         self._free = ROWS_MAX - PUT_ROWS * self._puts - DELETE_ROWS * self._removals
@@ -354,7 +356,7 @@ class _Writing(_Reading):
                 lease = old_lease
             if flags & EtcdFlag.PREVIOUS:
                 result = encoded(ctx, key, row)
-        elif flags & (EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE):  # An earlier step has removed it.
+        elif flags & (EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE):  # An earlier step has removed the key.
             raise Refused(Refusal.KEY_NOT_FOUND)
         head = HEAD.pack(self._revision, created, version + 1, lease)
         put(ctx, key, row, head, value, EventKind.PUT if self._is_sole else PUT_PART)
@@ -389,7 +391,8 @@ class _Writing(_Reading):
             verdicts = self._verdicts
             if verdicts is None or not (rows or self.changed or verdicts.revision):
                 raise
-            # An empty range must not start a new revision. After another change, deleting one does no harm.
+            # Deleting an empty range must not start a new revision. If another step has already changed
+            # something, it does no harm.
             if not rows and not self.changed and verdicts.holds(emptiness(step)):
                 return _NONE_DELETED
         else:

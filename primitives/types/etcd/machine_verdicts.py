@@ -26,10 +26,10 @@ from quorate.primitives.types.etcd.wire import (
 )
 
 HELD: Final = b"\x00"
-"""Begins the verdict on a range in which no entry failed the check. A key follows, unless the range was
-empty."""
+"""The first byte of a verdict which says that no entry of the range failed the check. A key of the range
+follows, unless the range was empty."""
 FAILED: Final = b"\x01"
-"""Begins a verdict that names an entry which failed the check."""
+"""The first byte of a verdict which says that an entry failed the check. That entry's key follows."""
 OUTDATED: Final = "a range of the transaction has changed since it was read"
 CHANGES_MAX: Final = 5000
 """The number of events after the verdicts' revision that a command may scan. A large event counts as
@@ -63,13 +63,14 @@ def _add(found: dict[EtcdCheck, None], transaction: EtcdTransaction) -> None:
 
 
 class Verdicts:
-    """The verdicts that came with a transaction."""
+    """The verdicts that came with a transaction: the client's results for checks on ranges that are too long
+    for a command to scan."""
 
     __slots__ = ("_changed", "_left", "_verdicts", "_view", "revision")
 
     def __init__(self, view: View, transaction: EtcdTransaction, revision: int, given: list[bytes]) -> None:
-        """Raises ValueError unless ``given`` has one verdict for each check. If ``revision`` is 0, it must be
-        empty."""
+        """Raises ValueError unless ``given`` has one verdict for each check. If ``revision`` is 0, ``given``
+        must be empty."""
         checks = to_judge(transaction) if revision else []
         if len(checks) != len(given) or not all(verdict[:1] in (HELD, FAILED) for verdict in given):
             raise ValueError("not the verdicts of this transaction")
@@ -82,7 +83,8 @@ class Verdicts:
         """The number of changed entries that the checks may still read."""
 
     def holds(self, check: EtcdCheck) -> bool:
-        """Returns whether a check holds now. Call it before the first change. Raises :class:`Refused`."""
+        """Returns whether a check holds now. Call it before the transaction's first change. Raises
+        :class:`Refused` if the client's verdict is outdated."""
         verdict = self._verdicts[check]
         named = verdict[1:]
         is_there = False

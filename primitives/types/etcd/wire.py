@@ -21,7 +21,8 @@ STEPS_MAX: Final = 1024
 """The total number of checks and steps in a transaction, including nested ones."""
 LARGE_WIDTH_MAX: Final = 4096
 LARGE_STEPS_MAX: Final = 3 * LARGE_WIDTH_MAX
-"""This and ``LARGE_WIDTH_MAX`` replace ``STEPS_MAX`` and ``WIDTH_MAX`` for a large transaction."""
+"""The limit on the total number of checks and steps in a large transaction, in place of ``STEPS_MAX``.
+``LARGE_WIDTH_MAX`` likewise replaces ``WIDTH_MAX``."""
 CLEANING: Final = "the entries of ranges that were removed just now are still being cleaned up"
 """The error text for a transaction that must be retried after a cleanup."""
 MANY: Final = (1 << 64) - 1
@@ -71,7 +72,7 @@ class Refusal:
 
 
 class Refused(Exception):
-    """A request is refused, and nothing of it takes effect."""
+    """Raised to refuse a request. No part of the request takes effect."""
 
     def __init__(self, text: str, code: int = Code.REFUSED) -> None:
         super().__init__(text)
@@ -121,7 +122,7 @@ class EtcdFlag:
 
 
 class EtcdEntry(NamedTuple):
-    """An entry."""
+    """An entry of an etcd key space: a key and its value, with its revisions, version and lease."""
 
     key: bytes
     value: bytes
@@ -132,7 +133,7 @@ class EtcdEntry(NamedTuple):
     version: int
     """The number of puts since the key was created, including the first."""
     lease: int
-    """The id of the lease that the entry is attached to; 0: none."""
+    """The id of the lease that the entry is attached to, or 0 if it has none."""
 
 
 class EtcdCheck(NamedTuple):
@@ -156,7 +157,7 @@ class EtcdPut(NamedTuple):
     value: bytes = b""
     lease: int = 0
     flags: int = 0
-    """See :class:`EtcdFlag`."""
+    """Options of the put; see :class:`EtcdFlag`."""
 
 
 class EtcdDelete(NamedTuple):
@@ -164,20 +165,22 @@ class EtcdDelete(NamedTuple):
 
     key: bytes
     range_end: bytes = b""
-    """Empty: only ``key``; ``b"\\0"``: to the last key; otherwise the range ends before this key."""
+    """The end of the range. If it is empty, the range is only ``key``. With ``b"\\0"``, the range has no
+    upper bound. Otherwise it ends before this key."""
     flags: int = 0
 
 
 class EtcdRange(NamedTuple):
-    """Reads an entry, or a range of them. A filter of 0 is off."""
+    """Reads an entry, or a range of them. The ``min_`` and ``max_`` fields filter by revision; 0 turns a
+    filter off."""
 
     key: bytes
     range_end: bytes = b""
-    """As in :class:`EtcdDelete`."""
+    """The end of the range, as in :class:`EtcdDelete`. If it is empty, only ``key`` is read."""
     revision: int = 0
-    """Read as it was at that revision; 0: now."""
+    """The revision at which to read, or 0 for the current state."""
     limit: int = 0
-    """The maximum number of entries to return; 0: all."""
+    """The maximum number of entries to return, or 0 for no limit."""
     flags: int = 0
     min_mod: int = 0
     max_mod: int = 0
@@ -191,7 +194,8 @@ class EtcdTransaction(NamedTuple):
 
     checks: tuple[EtcdCheck, ...] = ()
     then: tuple[Any, ...] = ()
-    """:class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`."""
+    """The steps that run if all checks hold. Each is an :class:`EtcdPut`, :class:`EtcdDelete`,
+    :class:`EtcdRange` or :class:`EtcdTransaction`."""
     otherwise: tuple[Any, ...] = ()
 
 
@@ -222,7 +226,7 @@ class EtcdDeleted(NamedTuple):
     """The result of a delete."""
 
     deleted: int
-    """How many entries it has removed."""
+    """The number of entries that the delete has removed."""
     entries: tuple[EtcdEntry, ...]
     """The removed entries, if the step has :attr:`EtcdFlag.PREVIOUS`."""
 
@@ -233,8 +237,8 @@ class EtcdOutcome(NamedTuple):
     held: bool
     """Whether all checks held."""
     results: tuple[Any, ...]
-    """For each step that ran: the previous :class:`EtcdEntry` or None, :class:`EtcdDeleted`,
-    :class:`EtcdPage` or :class:`EtcdOutcome`."""
+    """The result of each step that ran. For a put, it is the previous :class:`EtcdEntry` or None. For the
+    other steps, it is an :class:`EtcdDeleted`, :class:`EtcdPage` or :class:`EtcdOutcome`."""
 
 
 # --- Requests ---------------------------------------------------------------------------------------------
@@ -329,7 +333,8 @@ class _Reader:
         self.left = STEPS_MAX
 
     def key(self, size: int) -> bytes:
-        """Reads ``size`` bytes."""
+        """Reads and returns the next ``size`` bytes, such as a key. Raises ValueError if the request is too
+        short."""
         start = self.at
         end = self.at = start + size
         if end > len(self.data):

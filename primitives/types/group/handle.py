@@ -1,4 +1,4 @@
-"""Groups of clients, as users call them."""
+"""The client's handle for groups of clients."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ R = TypeVar("R", default=Any)
 """The type of replies."""
 
 SENDS_MAX: Final = 200
-"""Messages of one :meth:`Group.send_all` that wait at the same time."""
+"""The maximum number of messages that one :meth:`Group.send_all` has in flight at a time."""
 
 
 class MembershipEnded(QuorateError):
@@ -69,7 +69,7 @@ class Member(Generic[V]):
     """A member of a group."""
 
     id: Any
-    """Chosen by the client that joined."""
+    """The member's id, chosen by the client that joined."""
     metadata: V
     """The data that the client gave about itself, such as its address."""
     session: int
@@ -111,7 +111,7 @@ def _listed(codec: Codec, id: bytes, content: bytes) -> tuple[Member, int]:
 
 
 def _encode(codec: Codec, value: Any, what: str) -> bytes:
-    """Raises TypeError or TooLarge."""
+    """Encodes metadata, a message or a reply, and checks its size. Raises TypeError or TooLarge."""
     encoded = codec.encode(value)
     if len(encoded) > DATA_BYTES_MAX:
         raise TooLarge(f"{what} of {len(encoded)} bytes; at most {DATA_BYTES_MAX} are allowed")
@@ -147,7 +147,7 @@ class Membership(Held, Generic[V, M, R]):
     @single_request(WRITE)
     async def update(self, metadata: V) -> None:
         """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
-        :meth:`leave`, as the methods below do."""
+        :meth:`leave`, as the other methods of a membership do."""
         await self._update(_encode(self._group._codec, metadata, "metadata"))
 
     async def _update(self, encoded: bytes) -> None:
@@ -155,11 +155,11 @@ class Membership(Held, Generic[V, M, R]):
 
     @single_request(WAIT)
     async def receive(self) -> Message[M]:
-        """Waits for the next message to this member or to any, and returns it.
+        """Waits for the next message to this member or to any member, and returns it.
 
-        Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes
-        to another one, and a message to this member waits until it comes back within its grace period. So a
-        message may be handled twice. A cancelled call leaves the message to the next one.
+        Acknowledge it when it is handled. If this client dies or leaves before that, a message to any member
+        goes to another member, and a message to this member waits for it to rejoin within its grace period.
+        So a message may be handled twice. A cancelled call leaves the message for the next call.
         """
         answer = self._check(await self._port.command(self._ref, Op.RECEIVE, [self.token], deferred=True))
         _token, number = RECEIVED.unpack_from(answer.result)
@@ -194,7 +194,7 @@ _ENDINGS: Final = (MembershipEnded, OutcomeUnknown, SessionClosing, SessionLost)
 
 class Registration(Taking, Generic[V, M, R]):
     """A member that joins again whenever its membership is lost; see :meth:`Group.register`. Its calls wait
-    meanwhile. After the block they raise :class:`MembershipEnded`."""
+    while it is rejoining. After the block they raise :class:`MembershipEnded`."""
 
     __slots__ = (
         "_changed",
@@ -216,10 +216,11 @@ class Registration(Taking, Generic[V, M, R]):
         self._grace_ms: Final = grace_ms
         self._metadata = metadata
         self._membership: Membership[V, M, R] | None = None
-        """The latest one, which may be lost."""
+        """The most recent membership, which may be lost."""
         self._changed = anyio.Event()
         self._error: Exception | None = None
-        """Why no membership follows."""
+        """The error that has ended this registration, so that it will not join again. None while it is
+        active."""
         self._problem: type[Exception] | None = None
         """The last kind of error that was logged since the member joined."""
         self.id: Final = id
@@ -227,7 +228,7 @@ class Registration(Taking, Generic[V, M, R]):
 
     @property
     def is_member(self) -> bool:
-        """Whether it is a member at this moment. Use it in a readiness check."""
+        """Whether this client is a member at this moment. Use it in a readiness check."""
         return self._error is None and self._membership is not None and self._membership.remaining() > 0
 
     @single_request(WRITE)
@@ -245,7 +246,7 @@ class Registration(Taking, Generic[V, M, R]):
 
     @single_request(WAIT)
     async def receive(self) -> Message[M]:
-        """Like :meth:`Membership.receive`, but goes on waiting after a lost session."""
+        """Like :meth:`Membership.receive`, but continues to wait after a lost session."""
         membership = None
         while True:
             membership = await self._after(membership)
@@ -305,12 +306,13 @@ class Registration(Taking, Generic[V, M, R]):
 
 
 class _Messages(Taking):
-    """The messages to a member. Unlike a generator, it can be left at any time."""
+    """An async iterator over the messages to a member. Unlike a generator, it needs no closing, so a loop can
+    be left at any time."""
 
     __slots__ = ("_membership",)
 
     MAY_WAIT: Final = False
-    """Blocking clients receive no message in advance, since no other member would get it."""
+    """Blocking clients must not prefetch a message, since no other member could then get it."""
 
     def __init__(self, membership: Membership | Registration) -> None:
         self._membership: Final = membership
@@ -447,7 +449,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         """Stays a member for a block: ``async with group.register("web-1", address):``. The block begins once
         the member has joined, as by :meth:`join`, and the member leaves at its end.
 
-        If the lease is lost or the group deleted, the block goes on, and the client joins again with the
+        If the lease is lost or the group deleted, the block continues, and the client joins again with the
         latest metadata. Another client may take the id first, so the block does not exclude others as a lock
         does. If the client is closed or loses the right to write, the block and the registration's calls
         raise that error."""
@@ -456,7 +458,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
 
     def cached(self) -> AbstractAsyncContextManager[CachedMap[Member[V]]]:
         """Keeps the members in this process, by id: ``async with group.cached() as members:``. Like
-        :meth:`members`, it includes lost members during their grace period. The rest is as for
+        :meth:`members`, it includes lost members during their grace period. Otherwise it works like
         :meth:`Map.cached`."""
         return Caching(self, self.watch)
 
@@ -485,14 +487,14 @@ class Group(WatchedHandle, Generic[V, M, R]):
 
     @single_request(WRITE)
     async def forget(self, id: Key) -> bool:
-        """Removes a lost member before its grace period ends. Returns False if it is present, or no
-        member."""
+        """Removes a lost member before its grace period ends. Returns False if the member is not lost, or if
+        there is no such member."""
         return (await self._port.command(self._ref, Op.FORGET, [encode_key(id)])).code == Code.OK
 
     @single_request(WAIT)
     async def send(self, id: Key, value: M) -> Reply[R] | None:
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
-        None if there is no such member, or if it leaves before.
+        None if there is no such member, or if it leaves before acknowledging.
 
         The members' :meth:`Membership.receive` delivers the messages to one member in the order in which they
         were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
@@ -506,8 +508,8 @@ class Group(WatchedHandle, Generic[V, M, R]):
     @single_request(WAIT)
     async def send_any(self, value: M) -> Reply[R]:
         """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-        that has waited longest, and to another one if that leaves before it acknowledges. Waits if there is
-        no member."""
+        that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
+        there is no member."""
         answer = await self._port.command(
             self._ref, Op.SEND_ANY, [], _encode(self._messages, value, "a message"), deferred=True
         )
@@ -519,9 +521,9 @@ class Group(WatchedHandle, Generic[V, M, R]):
 
     @single_request(WAIT)
     async def send_all(self, value: M) -> list[Reply[R]]:
-        """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
-        the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time may
-        reach the members in different orders."""
+        """Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
+        Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
+        time may reach the members in different orders."""
         not_in_transactions(self._port, "it waits for the members")
         _encode(self._messages, value, "a message")
         ids = [member.id async for member in self.members(read=LINEARIZABLE) if not member.is_lost]
@@ -540,9 +542,9 @@ class Group(WatchedHandle, Generic[V, M, R]):
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch:
         """Watches the changes from now on: ``async with group.watch() as events``. An event's key is the
-        member's id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new
-        metadata; ``lost``: its session ended and its grace period began; ``left``. The options are those of
-        :meth:`Map.watch`."""
+        member's id, and its value the :class:`Member`. The kinds are ``joined``, ``updated`` (the member has
+        new metadata), ``lost`` (its session ended and its grace period began) and ``left``. The options are
+        those of :meth:`Map.watch`."""
         return self._watch(position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes)
 
 

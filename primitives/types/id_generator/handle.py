@@ -1,4 +1,4 @@
-"""Id generators, as users call them."""
+"""The client's handle for id generators."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def _count(n: int, what: str) -> int:
 
 
 class IdGenerator(Handle):
-    """Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the generator
-    is deleted, the next one of its name continues after them.
+    """Generates numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
+    generator is deleted, a new generator with the same name continues after these numbers.
 
     The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
     waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
@@ -64,18 +64,20 @@ class IdGenerator(Handle):
         self._blocks: Final[deque[range]] = deque()
         """The unused ids of the blocks that were fetched."""
         self._left = 0
-        """The number of ids in them."""
+        """The total number of unused ids in the fetched blocks."""
         self._is_fetching = False
 
     async def next(self) -> int:
         """Returns an id that no other call gets.
 
-        The call that takes the middle of a block fetches the next one, so that calls of other tasks need not
-        wait. If the call is cancelled, its id is not used.
+        The call that takes the middle of a block fetches the next block, so that calls of other tasks need
+        not wait. If the call is cancelled, its id is not used.
         """
         not_in_transactions(self._port, "it takes ids from a stock in the client: use take(1)")
         if not self._left:
-            if self._is_fetching:  # One id each costs little: the client sends such calls together.
+            # Another task is fetching a block. Taking a single id is cheap, since the client batches such
+            # calls.
+            if self._is_fetching:
                 return (await self.take(1))[0]
             await self._fetch()
         block = self._blocks[0]
@@ -85,7 +87,8 @@ class IdGenerator(Handle):
         else:
             self._blocks.popleft()
         if self._left == self._block // 2 and self._left and not self._is_fetching:
-            with suppress(QuorateError):  # This call has its id. One that finds no more raises the error.
+            # This call already has its id. A later call that finds no ids left raises the error.
+            with suppress(QuorateError):
                 await self._fetch()
         return block[0]
 

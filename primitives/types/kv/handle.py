@@ -1,4 +1,4 @@
-"""Key spaces, as users call them."""
+"""The client's handle for key spaces."""
 
 from __future__ import annotations
 
@@ -48,11 +48,11 @@ class KvHistory(NamedTuple):
     """The range of revisions of a key space that can be read."""
 
     oldest: int
-    """The oldest revision that can be read; 0: any."""
+    """The oldest revision that can be read, or 0 if nothing is compacted."""
     latest: int
-    """The present revision."""
+    """The current revision."""
     seconds: float | None
-    """For how long revisions are kept; None: until :meth:`Kv.compact`."""
+    """For how many seconds revisions are kept, or None if they stay until :meth:`Kv.compact`."""
 
 
 class Kv(PinnedHandle[V]):
@@ -61,12 +61,12 @@ class Kv(PinnedHandle[V]):
 
     Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
     Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
-    grows. Some numbers are left out. The changes of a transaction have the same revision.
+    grows. Revisions are not consecutive. The changes of a transaction have the same revision.
 
     Every earlier revision can be read until the history is compacted: with :meth:`compact`, or automatically
     with :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier
-    revision than the oldest one raises ``Compacted``, which names that one. So does a revision from before
-    the key space was created, such as one of a deleted key space of the same name.
+    revision than the oldest one raises ``Compacted``, which names the oldest revision. So does reading a
+    revision from before the key space was created, such as one of a deleted key space of the same name.
 
     Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 
@@ -174,8 +174,8 @@ class Kv(PinnedHandle[V]):
 
     @single_request(WRITE)
     async def remove(self, key: Key, *, revision: int | None = None) -> bool:
-        """Removes the entry if there is one, with ``revision`` only if it still has that. Returns whether it
-        did."""
+        """Removes the entry if there is one, and returns whether it did. With ``revision``, it does so only
+        if the entry was last changed at that revision."""
         checks = [] if revision is None else [Check(key, revision=revision)]
         result = await self.transact(checks, [Remove(key)])
         return result.held and result.results[0] is True
@@ -210,14 +210,16 @@ class Kv(PinnedHandle[V]):
         return TransactionResult(held, answer.revision, tuple(decoded))
 
     async def _expected(self, check: Check) -> bytes:
-        """Returns the encoded value that a check expects, if any; or the stored bytes, if they are another
-        form of it."""
+        """Returns the encoded value that a check expects, or ``b""`` if it expects none. If the entry stores
+        an equal value in another encoding, returns the stored bytes instead."""
         if not isinstance(check, Check):
             raise TypeError(f"a check is a quorate.Check, not {type(check).__name__}")
         if check.value is ...:
             return b""
         sought = Sought(self._codec, check.value)
-        if sought.has_forms:  # It reads first: a failed check runs the other steps.
+        # Read the stored encoding first. A retry is not possible, since a failed check runs the `otherwise`
+        # steps.
+        if sought.has_forms:
             args = [encode_key(check.key), 0]
             answer = await beforehand(self._port, lambda: self._port.query(self._ref, QueryOp.GET, args))
             if answer is not None and answer.code == Code.OK:
@@ -237,8 +239,9 @@ class Kv(PinnedHandle[V]):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
-        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
-        is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
+        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. A
+        bound of None is open. ``limit`` is the maximum number of entries to return. ``reverse`` begins with
+        the last entry.
 
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
         are read in pages, so Compacted is raised if that revision is compacted meanwhile."""
@@ -254,8 +257,8 @@ class Kv(PinnedHandle[V]):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
-        """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
-        :meth:`range`."""
+        """Iterates over the entries whose keys begin with ``prefix`` and have the same type as ``prefix``,
+        like :meth:`range`."""
         bounds = Bounds.with_prefix(prefix)
         return Items(self._range(self._item, bounds, revision, limit=limit, reverse=reverse, read=read))
 
@@ -331,7 +334,8 @@ class Kv(PinnedHandle[V]):
         ``revision``."""
         bounds, at = Bounds.chosen(start, end, prefix), _revision(revision)
         for _ in range(0 if at else _ATTEMPTS_MAX - 1):
-            with suppress(Compacted):  # A compaction has overtaken a count of the present: it begins again.
+            # A compaction has removed the revision that was being counted, so start again at the current one.
+            with suppress(Compacted):
                 return await self._count(bounds, revision, read)
         return await self._count(bounds, revision, read)
 
@@ -401,13 +405,13 @@ class Kv(PinnedHandle[V]):
 
     async def compact(self, revision: int) -> None:
         """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
-        can begin there. Does nothing if that is so already. Raises CommandRefused for a later revision than
-        the current one."""
+        can begin there. Does nothing if that history is already discarded. Raises CommandRefused for a later
+        revision than the current one."""
         await self._port.command(self._ref, Op.COMPACT, [check_revision(revision)])
 
     async def keep_history(self, seconds: Duration | None) -> None:
-        """Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-        later. None: only :meth:`compact` removes revisions."""
+        """Sets for how many seconds earlier revisions are kept. The key space then compacts older revisions
+        automatically, with a short delay. With None, only :meth:`compact` removes revisions."""
         await self._port.command(self._ref, Op.KEEP, [to_ttl_ms(seconds, "seconds")])
 
     @single_request(READ)
@@ -457,7 +461,7 @@ class Kv(PinnedHandle[V]):
 
 
 def _revision(revision: int | None) -> int:
-    """A revision for a query; 0: now."""
+    """Checks a revision for a query, and converts None to 0, which means the current state."""
     return 0 if revision is None else check_revision(revision)
 
 

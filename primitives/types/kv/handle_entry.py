@@ -1,4 +1,4 @@
-"""The entries of a key space, as users get them."""
+"""The class in which a key space returns an entry to users."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ class KvEntry(Generic[V]):
     """The value of a key, with its revisions and its lease."""
 
     value: V
-    """A ``quorate.Unreadable`` if the stored bytes are not a valid value."""
+    """The entry's value, or a ``quorate.Unreadable`` if the stored bytes are not a valid value."""
     revision: int
     """The revision of the change that set the value: etcd's ``mod_revision``."""
     created: int
     """The revision of the change that created the entry: etcd's ``create_revision``."""
     changes: int
-    """How often the value was set since then, from 1 on: etcd's ``version``."""
+    """How often the value was set since the entry was created, counting from 1: etcd's ``version``."""
     lease: int | None
     """The number of the lease with which the entry ends, or None."""
 

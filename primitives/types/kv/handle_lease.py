@@ -1,4 +1,4 @@
-"""The leases of key spaces, as users hold them."""
+"""The client's handle for the leases of key spaces."""
 
 from __future__ import annotations
 
@@ -23,15 +23,17 @@ from quorate.primitives.wire.together import shown_name
 
 
 class Numbered(Protocol):
-    """A :class:`KvLease`, of a blocking client or another one."""
+    """Any object that identifies a lease by its number: a :class:`KvLease` of the async or the blocking
+    client."""
 
     @property
     def token(self) -> int:
-        """Its number."""
+        """The lease's number."""
 
 
 def number_of(lease: Numbered | int | None) -> int:
-    """A lease's number; 0 for None. Raises TypeError for anything else."""
+    """Returns the number of a lease, given as a lease object or as an int, and 0 for None. Raises TypeError
+    for anything else."""
     if lease is None:
         return 0
     number = lease if type(lease) is int else getattr(lease, "token", None)
@@ -41,41 +43,44 @@ def number_of(lease: Numbered | int | None) -> int:
 
 
 class LeaseInfo(NamedTuple):
-    """How long a lease lasts."""
+    """A lease's time to live, and how much of it remains."""
 
     ttl: float | None
-    """Its time to live in seconds. None: it ends with a client's session."""
+    """The lease's time to live in seconds, or None if it ends with a client's session."""
     left: float | None
-    """Seconds until it ends, unless it is renewed before, counted at the last write to the Raft group. None
-    without a time to live."""
+    """Seconds until the lease ends unless it is renewed, as of the last write to the Raft group. None if the
+    lease has no time to live."""
 
 
 class Lasting:
-    """In place of the client's own lease, for a lease of entries that does not end with it."""
+    """A stand-in for the client's session lease, used by a :class:`KvLease` that does not end with this
+    client's session."""
 
     __slots__ = ("_scope", "lost")
 
     def __init__(self) -> None:
         self.lost = False
-        """Whether a call has found the lease of the entries ended."""
+        """Whether a call has found that the key space's lease has ended."""
         self._scope: Cancellable | None = None
 
     @property
     def state(self) -> str:
-        """One of ``LeaseState``."""
+        """The ``LeaseState``: LOST once a call has found that the lease has ended, and otherwise
+        CONNECTED."""
         return LeaseState.LOST if self.lost else LeaseState.CONNECTED
 
     @property
     def is_deleted(self) -> bool:
-        """Never known without asking the cluster."""
+        """Always False: only the cluster could say whether the key space was deleted."""
         return False
 
     def remaining(self) -> float:
-        """Nothing is certain without asking the cluster."""
+        """Returns 0, because no remaining time is certain without asking the cluster."""
         return 0.0
 
     def guard(self, scope: Cancellable) -> Lasting:
-        """Returns itself. The scope is cancelled when a call finds the lease ended."""
+        """Registers ``scope``, which is cancelled when a call finds that the lease has ended. Returns this
+        object, as a context manager."""
         self._scope = scope
         return self
 
@@ -90,16 +95,17 @@ class Lasting:
         self._scope = None
 
     def end(self) -> None:
-        """A call has found the lease ended."""
+        """Marks the lease as lost and cancels the guarded scope. Called when a call finds that the lease has
+        ended."""
         self.lost = True
         if self._scope is not None:
             self._scope.cancel()
 
     def hold(self) -> None:
-        """There is nothing to keep alive."""
+        """Does nothing, because this lease needs no session to be kept alive."""
 
     def release(self) -> None:
-        """There is nothing to keep alive."""
+        """Does nothing, because :meth:`hold` keeps nothing alive."""
 
 
 class KvLease(Held):
@@ -147,7 +153,7 @@ class KvLease(Held):
 
     @single_request(READ)
     async def info(self, *, read: ReadLevel | None = None) -> LeaseInfo | None:
-        """Returns how long the lease lasts, or None if it has ended."""
+        """Returns the lease's time to live and its remaining time, or None if it has ended."""
         answer = await self._port.query(self._ref, QueryOp.LEASE, [self.token], read=read or LINEARIZABLE)
         if answer is None or answer.code != Code.OK:
             return None

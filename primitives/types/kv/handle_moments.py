@@ -20,18 +20,19 @@ from quorate.primitives.wire.pages import decode_page, encode_page
 from quorate.primitives.wire.records import U64, Answer
 
 Rows = list[tuple[bytes, bytes]]
-"""Keys, and entries as the state machine answers them."""
+"""Pairs of a key and its entry, encoded as in the state machine's answers."""
 _BEHIND: Final = b"\x00"
 
 
 async def completed(
     port: ClientPort, ref: Reference, args: list[Any], body: bytes, answer: Answer
 ) -> tuple[bool, list[bytes]]:
-    """Like ``handle_steps.results_of``, with each range up to its limit. Raises OutcomeUnknown if it cannot
-    be read: the caller must not repeat the transaction."""
+    """Returns whether a transaction's checks held, and the result of each step. Ranges that the answer has
+    cut short are read up to their limits. Raises OutcomeUnknown if that read fails, because the caller must
+    not repeat the transaction."""
     held, results = results_of(answer.result)
     for at, result in enumerate(results):
-        if len(result) < 2 or not result[0]:  # It is no page that something follows.
+        if len(result) < 2 or not result[0]:  # Skip results that are not pages, and pages that are complete.
             continue
         first = args[0] if held else args[0] + args[1]
         steps = _steps(args, body)[first : first + at + 1]
@@ -55,7 +56,8 @@ def _steps(args: list[Any], body: bytes) -> list[Encoded]:
 
 
 async def _page(port: ClientPort, ref: Reference, revision: int, steps: list[Encoded], rows: Rows) -> bytes:
-    """The whole page of the last step, which has found the first ``rows``; empty if they are all."""
+    """Reads the rest of the range of the last of ``steps``, whose first ``rows`` came with the transaction.
+    Returns the complete encoded page, or ``b""`` if ``rows`` already reach the step's limit."""
     *earlier, (_, _, end, limit, _) = steps
     if len(rows) == limit:
         return b""
@@ -73,7 +75,8 @@ async def _page(port: ClientPort, ref: Reference, revision: int, steps: list[Enc
 
 
 def _changed(rows: dict[bytes, bytes], start: bytes, end: bytes, steps: list[Encoded], revision: int) -> Rows:
-    """Repeats steps on the entries from ``start`` to before ``end``."""
+    """Replays ``steps`` on ``rows``, the entries with ``start <= key < end``. Returns the resulting entries
+    in key order."""
     for kind, key, until, lease, value in steps:
         if kind == Step.DELETE and until:
             rows = {other: row for other, row in rows.items() if not key <= other < until}

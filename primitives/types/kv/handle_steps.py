@@ -20,22 +20,23 @@ from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.records import U32, U64
 
 BEYOND: Final = b"\xff"
-"""It follows all keys. A step about a range must have an end."""
+"""A range end that sorts after all keys. It stands for an open end, since a step on a range must have an
+end."""
 
 
 def entry_of(codec: Codec, shown: bytes) -> KvEntry:
-    """Decodes an entry as the state machine answers it."""
+    """Decodes an entry from the format of the state machine's answers."""
     (revision,), (created, changes, lease) = U64.unpack_from(shown), HEAD.unpack_from(shown, U64.size)
     return KvEntry(value_of(codec, shown), revision, created, changes, lease or None)
 
 
 def value_of(codec: Codec, shown: bytes) -> Any:
-    """Decodes the value of an entry as the state machine answers it."""
+    """Decodes the value of an entry that is in the format of the state machine's answers."""
     return codec.read(stored_value(shown))
 
 
 def stored_value(shown: bytes) -> bytes:
-    """The stored bytes of that value."""
+    """Returns the stored bytes of an encoded entry's value, without decoding them."""
     return shown[U64.size + HEAD.size :]
 
 
@@ -46,32 +47,33 @@ class KvPage:
     items: tuple[tuple[Key, KvEntry], ...]
     """Keys with their entries, in order."""
     more: bool
-    """Whether the range has more entries: the limit was reached. Or a compaction came before the client had
-    read all beyond the first 256 KiB."""
+    """Whether the range has more entries than this page. That happens if the limit was reached, or if a
+    compaction came before the client had read the part beyond the first 256 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
     """A condition of a transaction about the entry of ``key``: ``Check("mode", revision=7)``.
 
-    Give at least one of the others; all of them have to hold. ``relation`` says how the entry's own numbers
-    relate to the given ones: ``=``, ``!=``, ``<`` or ``>``. So ``Check("mode", changes=5, relation="<")``
-    holds if the entry was set less than five times. If there is no entry, its numbers are 0.
+    Give at least one condition besides ``key``; all given conditions have to hold. ``relation`` says how the
+    entry's own numbers relate to the given ones: ``=``, ``!=``, ``<`` or ``>``. So ``Check("mode", changes=5,
+    relation="<")`` holds if the entry was set less than five times. If there is no entry, its numbers are 0.
     """
 
     key: Key
     exists: bool | None = None
     """Whether there has to be an entry."""
     value: Value = ...
-    """Its value, with the relations ``=`` and ``!=``. The order of dicts' keys does not matter."""
+    """The value to compare the entry's value with, by one of the relations ``=`` and ``!=``. The order of
+    dicts' keys does not matter."""
     revision: int | None = None
-    """The revision of its last change, as :meth:`Kv.entry` and :meth:`Kv.put` return it."""
+    """The revision of the entry's last change, as :meth:`Kv.entry` and :meth:`Kv.put` return it."""
     created: int | None = None
-    """The revision at which it was created."""
+    """The revision at which the entry was created."""
     changes: int | None = None
-    """How often it was set since then."""
+    """How often the entry was set since it was created."""
     lease: Numbered | int | None = None
-    """Its lease; 0: it has none."""
+    """The entry's lease, or 0 for an entry without a lease."""
     relation: Literal["=", "!=", "<", ">"] = "="
 
 
@@ -83,7 +85,8 @@ class AnyStep:
 
 @dataclass(frozen=True, slots=True)
 class Put(AnyStep):
-    """A step that sets the entry of ``key``. With ``lease``, the entry ends with it. Its result is None."""
+    """A step that sets the entry of ``key``. With ``lease``, the entry is removed when that lease ends. The
+    step's result is None."""
 
     key: Key
     value: Value
@@ -93,7 +96,7 @@ class Put(AnyStep):
 @dataclass(frozen=True, slots=True)
 class Remove(AnyStep):
     """A step that removes the entry of ``key``, or all entries of a range or a prefix. Its result says
-    whether there was one."""
+    whether any entry was removed."""
 
     key: Key | None = None
     start: Key | None = None
@@ -118,7 +121,7 @@ class TransactionResult:
     """The result of a transaction. It is true, as in ``if result:``, if the checks held."""
 
     held: bool
-    """Whether all checks held, so that the first steps ran and not the others."""
+    """Whether all checks held, so that the steps of ``then`` ran instead of those of ``otherwise``."""
     revision: int
     """The revision of the transaction, and of the entries that it set."""
     results: tuple[Any, ...]

@@ -28,9 +28,9 @@ class KeyRange:
     """Keys that were removed at once: ``if key in event.value``."""
 
     start: Any
-    """The first key of the range; None: it begins with the first of all."""
+    """The first key of the range, or None if the range has no lower bound."""
     end: Any
-    """The range ends before this key; None: with the last of all."""
+    """The range ends before this key. None if the range has no upper bound."""
 
     def __contains__(self, key: Key) -> bool:
         """Returns whether the range has the key."""
@@ -41,12 +41,12 @@ class KeyRange:
 
 
 _BEHIND_TEXT: Final = bytes((encode_key("")[0] + 1,))
-"""It follows the keys of the last type."""
+"""A bound that sorts after all encoded keys, since text keys are the last type in key order."""
 
 
 def _changed(codec: Codec, data: bytes) -> Any:
-    """The content of an event: the new value, or the range that was removed."""
-    if HEAD.unpack_from(data)[1]:  # The number of changes, from 1 on.
+    """Decodes the content of an event: the entry's new value, or the :class:`KeyRange` that was removed."""
+    if HEAD.unpack_from(data)[1]:  # The change count is at least 1 for an entry, and 0 for a removed range.
         return codec.read(data[HEAD.size :])
     start, end = read_range(data[HEAD.size :])
     return KeyRange(read_key(start) if start else None, read_key(end) if end < _BEHIND_TEXT else None)
@@ -64,8 +64,8 @@ def event_shape(codec: Codec) -> EventShape:
 
 
 class Changes:
-    """The events of a key space after a revision, if one is given. Without those about ranges in which the
-    watch has no keys. Implements ``WatchPort``."""
+    """A stream of a key space's events, which starts after a given revision or else now. It omits the
+    removals of ranges that contain no watched key. Implements ``WatchPort``."""
 
     __slots__ = ("_filter", "_is_prefix", "_options", "_port", "_ref", "_revision", "_stream")
 

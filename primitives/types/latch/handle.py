@@ -1,4 +1,4 @@
-"""Latches, as users call them."""
+"""The client's handle for latches."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Latch(Handle):
     """A count that clients count down, while others wait until it is 0: "continue when all five have
     started".
 
-    ``count`` is the first count if this call creates the latch; without it that is 1. Another handle must
+    ``count`` sets the initial count if this call creates the latch; the default is 1. Another handle must
     give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
 
     <!-- runnable -->
@@ -80,15 +80,16 @@ class Latch(Handle):
         return self._first if answer is None else int(U64.unpack(answer.result)[0])
 
     async def configure(self, *, count: int) -> None:
-        """Changes the first count, which :meth:`reset` restores. A latch that was counted down or reset
-        keeps its present count until then.
+        """Changes the initial count, which :meth:`reset` restores. A latch that was counted down or reset
+        keeps its current count until then.
 
         Handles that name this value or an earlier one keep working. Needs feature level 13."""
         await self._configure(Op.CONFIGURE, _checked(count, "count", 1))
 
     @single_request(WRITE)
     async def reset(self, count: int | None = None) -> None:
-        """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
+        """Sets the count, by default to the initial count. Waiting calls keep waiting, unless the new count
+        is 0."""
         await self._port.command(self._ref, Op.RESET, [] if count is None else [_checked(count, "count", 0)])
 
 

@@ -1,4 +1,4 @@
-"""Lists, as users call them."""
+"""The client's handle for lists."""
 
 from __future__ import annotations
 
@@ -93,8 +93,8 @@ class List(PinnedHandle[V]):
 
     async def extend(self, values: Iterable[V]) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-        the call fails, the first commands may have taken effect. In Python, a text means its
-        characters."""
+        the call fails, the first commands may have taken effect. In Python, a single ``str`` is iterated by
+        character; pass ``[value]``."""
         encoded = await encode_all(self._port, self._codec.encode, values)
         for part in in_commands(self._port, encoded, INSERT_MANY_MAX):
             await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
@@ -138,7 +138,7 @@ class List(PinnedHandle[V]):
         return IndexError(f"the list {self.name!r} has no element {index}")
 
     async def remove(self, value: V) -> bool:
-        """Removes the first element that is ``value``. Returns False if there is none. It searches as
+        """Removes the first element that equals ``value``. Returns False if there is none. It searches as
         :meth:`index` does, and searches again if the element moved before it was removed."""
         while True:
             found = await beforehand(self._port, lambda: self._find(value, 0, LINEARIZABLE))
@@ -148,8 +148,8 @@ class List(PinnedHandle[V]):
                 return True
 
     async def index(self, value: V, start: int = 0, *, read: ReadLevel | None = None) -> int | None:
-        """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
-        True differ; the order of dicts' keys does not matter.
+        """Returns the index of the first element from ``start`` on that equals ``value``, or None. The values
+        1, 1.0 and True count as different; the order of dicts' keys does not matter.
 
         Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
         For a value that contains a dict with several keys, the client reads the elements itself, like
@@ -161,7 +161,8 @@ class List(PinnedHandle[V]):
         return None if found is None else found[0]
 
     async def _find(self, value: V, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
-        """Returns the index and event id of the first element that is ``value``."""
+        """Returns the index and the event id of the first element from ``start`` on that equals ``value``, or
+        None."""
         sought = Sought(self._codec, value)
         if sought.has_forms:
             return await self._search(sought, start, read)
@@ -174,7 +175,8 @@ class List(PinnedHandle[V]):
                 return start, answer.result[U64.size :]
 
     async def _search(self, sought: Sought, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
-        """Like :meth:`_find`, for a value that may be stored in another form."""
+        """Finds a value that may be stored in another encoding, by reading the elements and comparing them in
+        the client. Returns the index and the event id of the first match, or None."""
         after = U64.pack(start - 1) if start else b""
         more = True
         while more:
@@ -235,7 +237,7 @@ class List(PinnedHandle[V]):
         moment. The options are those of :meth:`Map.watch`.
 
         With ``initial``, the elements come first, as ``listed`` events. Changes among those that are already
-        listed may come in between. So a copy stays correct if it applies each event at its index, and takes
+        listed may come in between. So a copy stays correct if it applies each event at its index, and treats
         ``listed`` like ``inserted``."""
         return self._watch(
             position=position,

@@ -1,8 +1,8 @@
-"""The replicated half of lists.
+"""The replicated state machine of lists.
 
 An element is the id of the event that set it, whose value is kept for it. The ids are in a sequence of blocks
 (see ``sequence``), so that a command touches few rows, however long the list is. Clearing raises the
-incarnation that the blocks' keys begin with, and removes the old blocks in slices.
+incarnation that the blocks' keys begin with, and removes the old blocks in batches.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
 
 INSERT_MANY_MAX: Final = 200
-"""Elements of one command."""
+"""The maximum number of elements that one command inserts."""
 FIND_MAX: Final = 2000
-"""Elements that one query compares."""
+"""The maximum number of elements that one FIND query compares."""
 SLICE_BLOCKS: Final = 10
-"""Cleared blocks that one slice removes, each of up to 64 elements."""
+"""The maximum number of cleared blocks that one cleanup command removes. Each block has up to 64 elements."""
 
 
 class Op:
@@ -76,14 +76,15 @@ INSERTED: Final = 16
 
 _STATE_TABLE: Final = 0
 _BLOCKS: Final = 1
-"""Incarnation and number, 8 bytes each → block."""
+"""The table of the blocks of elements. A row's key is the list's incarnation and the block's number, 8 bytes
+each."""
 
 _STATE: Final = struct.Struct(">Q?QQQ")
 _BAD_OP: Final = bad_op("list")
 
 
 class _State(NamedTuple):
-    """The one row of ``_STATE_TABLE``."""
+    """A list's state, stored as the only row of ``_STATE_TABLE``."""
 
     incarnation: int = 0
     dropping: bool = False
@@ -215,7 +216,7 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
 
 
 class ListMachine(Machine):
-    """The replicated half of :class:`List`."""
+    """The replicated state machine behind :class:`List`."""
 
     TYPE = 23
     NAME = "list"
@@ -335,7 +336,7 @@ class ListMachine(Machine):
         return Code.OK, encode_page(rows(), rows_max, PAGE_BYTES_MAX)
 
     def timer(self, ctx: Context, payload: bytes) -> None:
-        """Removes a slice of cleared blocks."""
+        """Handles the cleanup timer: removes a batch of the blocks of a cleared list."""
         state = _state(ctx)
         blocks = ctx.table(_BLOCKS)
         cleared = list(islice(blocks.scan(b"", U64.pack(state.incarnation)), SLICE_BLOCKS))
