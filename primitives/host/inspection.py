@@ -48,7 +48,7 @@ class Inspection:
 
     def holdings(self, number: int, rows_max: int) -> int:
         """Returns how many things the live session ``number`` holds, such as locks, claimed tasks and places
-        in waiting lines. At most ``rows_max`` partitions are counted."""
+        in wait queues. At most ``rows_max`` partitions are counted."""
         session = self._sessions.alive.get(number)
         if session is None:
             return 0
@@ -68,8 +68,8 @@ class Inspection:
         return [one for one in found if one is not None and not is_inert(one)]
 
     def unattended(self, slots: Slots) -> set[Target]:
-        """Returns the partitions with a hold, or with a timer of a user's state machine. Reads all of
-        both."""
+        """Returns the partitions that have a hold, or a timer of a user's state machine. Scans all holds and
+        all timers."""
         tables = [slots.timers, *(moved.timers for moved in slots.moved.values())]
         keys = {
             target_of(row[: TARGET.size]) for one in tables for handle, row in one.rows() if is_apart(handle)
@@ -92,7 +92,8 @@ class Inspection:
         ``numbers`` wait or hold something, such as a lock. Also returns the cursor to pass as ``start`` for
         the next page, or None at the end. Only the last page has fewer than ``ids_max`` ids."""
         alive = self._sessions.alive
-        # The order is that of the rows, which stay as they are when a slot joins another registration.
+        # Sort in the order of the rows, which does not change when a JOIN passes a slot to another
+        # registration.
         places = [(slot, dedup.session) for number in numbers for slot, dedup in alive[number].dedups.items()]
         primitive_ids: dict[bytes, None] = {}
         for slot, number in sorted(places):
@@ -140,8 +141,8 @@ class Inspection:
     def list_pinned(
         self, types: Container[int], start: bytes, names_max: int, found_max: int
     ) -> tuple[list[tuple[str, str, int, Target]], bytes | None]:
-        """Lists the namespace, name, type and partition of the primitives of some types without partitions.
-        Pages are as in :meth:`count_namespaces`, and end after ``found_max`` such primitives."""
+        """Lists the namespace, name, type and partition of each pinned primitive whose type is in ``types``.
+        Pages work as in :meth:`count_namespaces`, and also end after ``found_max`` such primitives."""
         found: list[tuple[str, str, int, Target]] = []
         catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))
         if catalog is None:

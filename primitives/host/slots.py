@@ -1,5 +1,5 @@
-"""The slots of a group: which it serves at which epoch, and how those that came from other groups keep their
-time.
+"""Tracks the slots of a group: which it serves at which epoch, and the clocks of those that came from other
+groups.
 
 Rows never change when their slot moves. So a moved slot has a time of its own, which continues from its time
 in the previous group, timers of its own, and its own numbers of sessions. Times and timers are translated
@@ -24,8 +24,9 @@ from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U16, U32, U64, decode_slots, encode_slots
 
 _MOVED: Final = struct.Struct(">IBqQ")
-"""The row of a slot that was moved: epoch, one of the states below, offset of its time, and the revision at
-which it came. A slot that the group had from the start has only the epoch."""
+"""The layout of the row of a slot that has moved: its epoch, its state (``_OWNED`` or ``_GONE``), the offset
+of its clock, and the revision at which it arrived. The row of a slot that the group had from the start has
+only the epoch."""
 SWEPT_TIMERS: Final = 500
 """The maximum number of timers that one call of :meth:`Slots.sweep` examines."""
 _OWNED: Final = 1
@@ -95,8 +96,8 @@ class Slots:
         self.timers: Final = Timers(tables, TimerCount(timers_made))
         """The timers of the group itself, and of all slots that it had from the start."""
         self._parked: Final[dict[int, Timers]] = {}
-        """By frozen slot that has never moved: the timers that became due during the freeze. They fire if the
-        slot thaws."""
+        """For each frozen slot that has never moved: the timers that became due during the freeze. They fire
+        if the slot thaws."""
         self.epochs: Final[dict[int, int]] = {}
         """The epoch of each slot that the group serves. Invariant: no slot is in more than one of ``epochs``,
         ``frozen`` and ``gone``."""
@@ -113,9 +114,9 @@ class Slots:
         self.frozen: Final[dict[int, Frozen]] = {}
         """The slots that the group owns but does not serve, by the id of the move that takes them away."""
         self.changed: Final[dict[int, None]] = {}
-        """Moved slots whose timers may have changed since :meth:`first_ms` looked."""
+        """The moved slots whose timers may have changed since :meth:`first_ms` last checked them."""
         self._firsts: Final[dict[int, int]] = {}
-        """By moved slot: the deadline of its first timer, in the group's time."""
+        """The deadline of each moved slot's earliest timer, in the group's log time."""
         self._queue: list[tuple[int, int]] = []
         """The items of ``_firsts`` as a heap of ``(deadline, slot)``. Outdated items are removed lazily."""
         self._load(rows)
@@ -142,7 +143,8 @@ class Slots:
                 self._stop(slot)
 
     def _find_first_timers(self, rows: Rows) -> None:
-        """Finds the earliest timer of each moved slot. There may be thousands of these, mostly empty."""
+        """Finds the earliest timer of each moved slot. There may be thousands of such slots, most of them
+        without timers."""
         reader = RangeReader(under([host_prefix(slot, HostTable.TIMER) for slot in self.moved]))
         firsts: dict[int, bytes] = {}
         for key, _ in reader.read(rows, unlimited()):
@@ -212,7 +214,7 @@ class Slots:
         self.changed[slot] = None
 
     def thaw(self, move: int) -> Frozen:
-        """Resumes serving the slots that were frozen for a move that has been called off, and returns
+        """Resumes serving the slots that were frozen for a move that has been aborted, and returns
         them."""
         frozen = self._end(move)
         for slot, epoch in frozen.slots.items():
@@ -321,7 +323,7 @@ class Slots:
             return None
         if slot == GROUP_SLOT and (self.frozen or self.gone or self.moved):
             slot = timer_slot(row)
-            # The slot's new group has a copy of this timer. It may fire here only if the move is called off.
+            # The slot's new group has a copy of this timer. It may fire here only if the move is aborted.
             if slot != GROUP_SLOT and slot not in self.original:
                 if slot not in self.moved and slot not in self.gone:
                     self.park(slot, handle, row)

@@ -21,8 +21,8 @@ _HANDLE: Final = struct.Struct(">QQ")
 _DEADLINE: Final = struct.Struct(">Q")
 HANDLE_BYTES: Final = _HANDLE.size
 _APART: Final = 1 << 63
-"""The bit in a timer's number that marks timers of users' state machines, which are numbered apart from the
-group's counter."""
+"""The bit in a timer's number that marks timers of users' state machines, which are numbered independently of
+the group's counter."""
 _REVISION_BITS: Final = 47
 _WRITES_BITS: Final = 16
 
@@ -72,8 +72,8 @@ class Timers:
         self._from = b""
         """The key at which scans start. Invariant: ``_from <= handle`` for every timer."""
         self._counted_from = b""
-        """The key at which scans start that skip the timers of users' state machines. Invariant:
-        ``_counted_from <= handle`` for every other timer."""
+        """The start key for scans that skip the timers of users' state machines. Invariant: ``_counted_from
+        <= handle`` for every other timer."""
 
     def begin_with(self, first: bytes | None) -> None:
         """Tells a new object the handle of the earliest stored timer, or None if there is none. That saves

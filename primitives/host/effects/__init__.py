@@ -1,5 +1,5 @@
-"""Users' state machines from feature level 16 on: a call runs once, on the leader, and the log has only its
-effects.
+"""Runs users' state machines from feature level 16 on: a call runs once, on the leader, and the log has only
+its effects.
 
 Theory of operation
 -------------------
@@ -14,10 +14,10 @@ it. Effects name the stamp that they came from, their caller, and the sessions t
 replica finds one of these changed, the effects are *stale*. It answers OUT_OF_ORDER and consumes no sequence
 number, so the client resends the call. It gives the same answer to a call that was logged without effects.
 
-All else on the leader is a guess that makes this check pass. For example, Ann's call is logged on top of
-Bob's, and Bob's session expires first. The group refuses his call, so hers names a stamp that the state
-machine never gets. The leader notices that, waits until its other effects are applied, and runs her resent
-call on the applied rows. So the code of a call may run again, but its effects count once.
+Everything else on the leader is a prediction, which only serves to make this check pass. For example, Ann's
+call is logged on top of Bob's, and Bob's session expires first. The group refuses his call, so hers names a
+stamp that the state machine never gets. The leader notices that, waits until its other effects are applied,
+and runs her resent call on the applied rows. So the code of a call may run again, but its effects count once.
 
 Replicas cannot run a timer or ``session_ended`` either. They store it as a *due call*. The leader runs it,
 and its effects remove it.

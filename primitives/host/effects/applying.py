@@ -1,4 +1,4 @@
-"""Applies the logged effects of calls, on every replica. No code of the user runs here."""
+"""Applies the logged effects of calls, on every replica. No user code runs here."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from quorate.primitives.wire.records import U32, U64, Internal, encode_answer
 
 
 def stamp_of(instance: Instance) -> bytes:
-    """Returns the stamp of a state machine's applied state."""
+    """Returns the stamp of a state machine's applied state: a hash of all effects that have changed it."""
     return instance.table(OWN_TABLE).get(STAMP_KEY) or FIRST_STAMP
 
 
@@ -78,7 +78,7 @@ class Effects:
         return self._execution.execute(instance, session, sequence, self._change, payload, stamp, code, parts)
 
     def is_stale(self, instance: Instance, expected: bytes) -> bool:
-        """Whether the state machine has another state than the one that the effects came from."""
+        """Whether the state machine's state has changed since the effects were computed."""
         return expected != stamp_of(instance)
 
     def apply_internal(self, record: Internal) -> bytes:
@@ -106,7 +106,7 @@ class Effects:
     def _change(self, context: HostContext, payload: Payload, stamp: bytes, code: int, parts: int) -> Result:
         instance = context.instance
         assert instance is not None
-        # The leader has held the call to its limits.
+        # The leader has already enforced the call's limits, so allow all of its writes.
         self._tables.allow(len(payload.rows) + len(payload.actions) + parts + 1)
         self._tables.allow_host(len(payload.actions) + HOST_WRITES_A_ROW * ROWS_A_COMMAND_MAX)
         own = instance.table(OWN_TABLE)

@@ -1,4 +1,4 @@
-"""Calls a user's code on a draft, so that a call which fails in any way fails alone."""
+"""Calls a user's code on a draft of its state, so that a failing call affects nothing but itself."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.primitives.wire.records import U64
 
 class Calling:
     """Runs the commands and due calls of a group's state machines. A call that fails leaves no change in its
-    draft. ``identity`` tells the watchdog which calls are resends."""
+    draft. The argument ``identity`` lets the watchdog recognize a resent call."""
 
     __slots__ = ("_comparing", "_group", "_guard")
 
@@ -39,7 +39,7 @@ class Calling:
             code, text = self._watch(draft, identity, partial(instance.machine.apply, draft, op, args, body))
         except CallFailed as failed:
             code, text = Code.MACHINE_FAILED, str(failed).encode(errors="replace")
-        except Exception as error:  # Not from a method's body, but for example from the class's __init__.
+        except Exception as error:  # Raised outside a method's body, for example in the class's __init__.
             code, text = Code.MACHINE_FAILED, FAILED_TEXT
             draft.log_failure(f"{type(error).__name__} in {instance.machine.place(draft, error)}")
         if draft.has_exceeded() and code != Code.MACHINE_FAILED:
@@ -51,7 +51,8 @@ class Calling:
         return code, text
 
     def run_due(self, draft: Draft, key: bytes, row: bytes) -> Result:
-        """Runs a timer or ``session_ended``. If it fails, the state machine keeps it as a failed call."""
+        """Runs a timer or the ``session_ended`` hook. If the call fails, the state machine stores it as a
+        failed call."""
         instance, is_timer = draft.instance, key.startswith(TIMER_KEYS)
         machine, name = instance.machine, key[len(TIMER_KEYS) :]
         if is_timer:
@@ -78,7 +79,8 @@ class Calling:
         """Calls ``function``. Raises :class:`CallFailed` in place of an error that would stop the node.
 
         In a node that is embedded in a program, SystemExit or KeyboardInterrupt may come from that program's
-        signal handler, and must then propagate. Only a second run tells whether the call itself raises it.
+        signal handler, and must then propagate. Only a second run shows whether the call itself raises the
+        error.
         """
         value, error = self._attempt(draft, identity, function)
         if error is None:
@@ -87,7 +89,7 @@ class Calling:
         if watchdog is None or watchdog.shares_signals:
             draft.start_over()
             again: BaseException | None = None
-            with suppress(Exception):  # Then, too, the first error has not come again.
+            with suppress(Exception):  # An ordinary exception also means that the first error did not recur.
                 again = self._attempt(draft, identity, function)[1]
             if type(again) is not type(error):
                 raise error
@@ -97,7 +99,8 @@ class Calling:
     def _attempt(
         self, draft: Draft, identity: object, function: Callable[[], Any]
     ) -> tuple[Any, BaseException | None]:
-        """Runs a call once. Returns its result, or an error such as SystemExit."""
+        """Runs a call once. Returns ``(result, None)``, or ``(None, error)`` for an error such as
+        SystemExit."""
         watchdog, instance = WATCHDOG.get(), draft.instance
         try:
             if watchdog is None:

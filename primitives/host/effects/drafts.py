@@ -1,6 +1,6 @@
 """The context in which the leader runs the calls of a user's state machine. It changes no replicated state.
 
-A draft has ``Tables`` of its own, whose store is the state machine's applied state. So a call meets the same
+A draft has ``Tables`` of its own, whose store is the state machine's applied state. So a call has the same
 limits and scans as in a replica. The effects that are not applied yet stay in these tables' write buffers.
 """
 
@@ -27,11 +27,12 @@ _FIRST_TIMER: Final = 3 << 62
 _HANDLE_BYTES_MAX: Final = 64
 _CACHE_BYTES: Final = 1 << 20
 _SPARE_CALLS: Final = 64
-"""Emptying the buffers takes time, so they keep the rows of at least this many applied calls."""
+"""Rebuilding a draft's write buffers takes time, so it happens only once they hold the rows of more than this
+many applied calls."""
 
 
 class _AppliedRows:
-    """The applied rows of a state machine, each under its table's number and its key."""
+    """The applied rows of a state machine, keyed by the table's number followed by the row's key."""
 
     __slots__ = ("instance",)
 
@@ -78,17 +79,19 @@ class Draft(Context):
         self._tables = self._new_tables()
         self._by_number: dict[int, BufferedTable] = {}
         self.stamp = self.applied_stamp = stamp_of(instance)
-        """The stamp after all effects, and the one that the applied effects should have left."""
+        """``stamp`` is the state's hash after all effects, applied or not. ``applied_stamp`` is the hash that
+        the effects applied so far should have produced."""
         self._unapplied: Final[deque[tuple[Payload, bytes]]] = deque()
-        """The effects of each call, with the stamp after it."""
+        """The effects of each call that is not applied yet, with the stamp after that call."""
         self._spare = 0
-        """How many applied calls have rows in the buffers."""
+        """The number of already applied calls whose rows are still in the write buffers."""
         self._changing: Final[dict[bytes, int]] = {}
-        """By the key of a due call: how many unapplied effects change or remove it."""
+        """For each due call (a pending timer or hook), by key: the number of unapplied effects that change or
+        remove it."""
         self._actions: list[tuple[int, bytes, bytes]] = []
         self._alive: dict[int, None] = {}
         self.failure = ""
-        """The text of :meth:`log_failure`."""
+        """The message that the current call passed to :meth:`log_failure`."""
         self.sequence, self.served_ms = 0, -1
 
     def _new_tables(self) -> Tables:
@@ -107,7 +110,8 @@ class Draft(Context):
         return not self._unapplied
 
     def begin(self, instance: Instance, session: int) -> None:
-        """Prepares for a call. The group's cache may have replaced ``instance`` since the last one."""
+        """Prepares the draft for a call. ``instance`` is passed again because the group's cache may have
+        replaced the object since the last call."""
         self._applied.instance = instance
         if self._spare > max(_SPARE_CALLS, len(self._unapplied)):
             self._rebuild()
@@ -128,8 +132,8 @@ class Draft(Context):
                     self.table(key[0]).put(key[1:], row)
 
     def has_exceeded(self) -> bool:
-        """Whether the call has exceeded a limit of rows, even if it caught the error. Raises an error of the
-        store that the call has met."""
+        """Whether the call has exceeded a row limit, even if it caught the error. If the call hit a storage
+        error, raises that error."""
         failure = self._tables.failure
         if failure is not None and not isinstance(failure, (RowsExceeded, RecursionError)):
             raise failure
@@ -139,7 +143,7 @@ class Draft(Context):
         self.has_exceeded()
         try:
             self._tables.rollback()
-        except KeyError:  # The call has reached Python's limit of recursion in the middle of a write.
+        except KeyError:  # The call hit Python's recursion limit in the middle of a write.
             self._rebuild()
         self._tables.begin()
         self._actions = []
@@ -152,19 +156,20 @@ class Draft(Context):
         """Returns the effects of the call."""
         rows: dict[bytes, bytes | None] = {}
         for table, key, _ in self._tables.undo:
-            if isinstance(table, BufferedTable) and key in table.overlay:  # See start_over.
+            # The key may be missing after an interrupted write; see start_over.
+            if isinstance(table, BufferedTable) and key in table.overlay:
                 rows[table.prefix + key] = table.overlay[key]
         return Payload(result, rows, self._actions, list(self._alive))
 
     def keep(self, payload: Payload, stamp: bytes) -> None:
-        """Lets later calls see the effects of the call."""
+        """Records a call's effects as unapplied, so that later calls see them."""
         if payload.rows or payload.actions:
             self.stamp = stamp
         self._unapplied.append((payload, self.stamp))
         self._count_changes(payload, 1)
 
     def on_applied(self, calls: int) -> None:
-        """Forgets the effects of the oldest calls."""
+        """Drops the effects of the oldest ``calls`` calls, which the group has now applied."""
         for _ in range(calls):
             payload, self.applied_stamp = self._unapplied.popleft()
             self._count_changes(payload, -1)
@@ -228,7 +233,8 @@ class Draft(Context):
         return is_alive
 
     def arm(self, deadline_ms: int, payload: bytes) -> bytes:
-        """The call gets its timer's handle before it has a revision, so the state machine counts them."""
+        """Arms a timer and returns its handle. The call has no revision yet, so the handle uses a counter
+        that the state machine stores."""
         self._tables.take(True)
         self._tables.allow(1, 0)
         own = self.table(OWN_TABLE)
@@ -246,7 +252,8 @@ class Draft(Context):
     def emit(
         self, kind: int, key: bytes, value: bytes = b"", *, previous: bytes = b"", kept: bool = False
     ) -> bytes:
-        """Returns no id, since the event gets one only when it is applied."""
+        """Records a watch event. Returns empty bytes instead of an id, since the event gets its id only when
+        it is applied."""
         self._tables.take(True)
         self.add_action(Action.EMIT, bytes((kind,)) + key, value)
         return b""

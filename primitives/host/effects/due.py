@@ -1,8 +1,8 @@
 """Stores the timers and ended sessions of users' state machines until the leader has run their calls.
 
 A replica notes the state machine when it stores such a call, so a new leader knows of it at once. A reminder
-timer repeats that until no call is left. As in ``failing.py``, this informs a replica after a restart, a
-snapshot, a move or a restore.
+timer notes it again until no call is left. As in ``failing.py``, that is how a replica learns of the calls
+after a restart, a snapshot, a move or a restore.
 """
 
 from __future__ import annotations
@@ -21,13 +21,16 @@ from quorate.primitives.wire.records import U32
 
 REMIND_MS: Final = 1000
 SESSION_KEYS: Final = DUE_KEYS + b"\0"
-"""By session number: how many holds the ended session has left."""
+"""The key prefix of due ``session_ended`` calls. The session number follows, and the row counts the ended
+session's remaining holds."""
 TIMER_KEYS: Final = DUE_KEYS + b"\1"
-"""By handle, and so in the order of their deadlines: the timer's payload."""
+"""The key prefix of due timers. The handle follows, so they sort by deadline, and the row is the timer's
+payload."""
 
 
 class DueCalls:
-    """The due calls of a group's state machines."""
+    """Stores the due calls of a group's state machines: timers and ``session_ended`` hooks that the leader
+    has yet to run."""
 
     __slots__ = ("_context", "_instances", "_tables", "machines")
 
@@ -50,7 +53,8 @@ class DueCalls:
         self._context.remind(HostTimer.DUE, instance, REMIND_MS)
 
     def unhold(self, instance: Instance, session: bytes) -> None:
-        """Undoes a hold of a session that has ended. Without holds, ``session_ended`` is not called."""
+        """Removes one hold of an ended session. Once none is left, its due ``session_ended`` call is
+        dropped."""
         table, key = instance.table(OWN_TABLE), SESSION_KEYS + session
         row = table.get(key)
         if row is None:
@@ -69,8 +73,9 @@ class DueCalls:
         return keys
 
     def on_reminder(self, payload: bytes) -> None:
-        """Notes a state machine that still has due calls. Also removes the parts of effects whose leader
-        failed before it logged the rest: a leader logs nothing between them, so no timer fires there."""
+        """Handles the reminder timer: notes the state machine again if it still has due calls. Also removes
+        the orphaned parts of a large payload, whose leader failed before logging the rest. That is safe
+        because a leader logs nothing between the parts, so no timer fires in between."""
         key = target_of(OF_TARGET.unpack(payload)[2])
         self.machines.pop(key, None)
         instance = self._instances.find(key)

@@ -1,4 +1,4 @@
-"""The effects of a call in the log, and the rows that the host keeps for them. Both are store formats.
+"""The effects of a call in the log, and the rows that the host keeps for them. Both are persistent formats.
 
 Effects are the body of a command that has no arguments, or of an internal record. They have a head, and a
 payload in MessagePack::
@@ -26,32 +26,32 @@ FIRST_STAMP: Final = bytes(8)
 """The stamp of a state machine that no effects have changed."""
 
 OWN_TABLE: Final = 0
-"""The state machine's table that has the following keys. So they move and are deleted with its other rows.
-Exports leave them out."""
+"""The number of the state machine's table in which the host keeps the keys below. These rows therefore move
+and are deleted with the state machine's other rows. Exports leave them out."""
 STAMP_KEY: Final = b"\xff\0\4"
 TIMERS_KEY: Final = b"\xff\0\5"
-"""The number of timers that the state machine has set."""
+"""The key of the row that counts the timers that the state machine has set."""
 DUE_KEYS: Final = b"\xff\0\6"
 PART_KEYS: Final = b"\xff\0\7"
 KEYS_END: Final = b"\xff\0\x08"
 
 
 class Action:
-    """The effects other than rows. Never renumber."""
+    """The kinds of effects other than row changes. Never renumber them: they are in logs."""
 
     ARM: Final = 1
-    """With the timer's handle and payload."""
+    """Arms a timer. Arguments: its handle and its payload."""
     DISARM: Final = 2
-    """With the timer's handle."""
+    """Disarms a timer. Argument: its handle."""
     EMIT: Final = 3
-    """With the event's kind (1 byte) and key, and its value."""
+    """Emits an event. Arguments: its kind (1 byte) followed by its key, and its value."""
     HOLD: Final = 4
     UNHOLD: Final = 5
-    """With the session's number."""
+    """Removes a session's hold. Argument: the session's number."""
     REMOVE_DUE: Final = 6
-    """With the key of the due call that has run."""
+    """Removes a due call that has run. Argument: its key."""
     NOTE_FAILURE: Final = 7
-    """The rows have a new failed call; see ``failing.py``."""
+    """Notes that the state machine has stored a new failed call; see ``failing.py``."""
 
 
 class MachineOp:
@@ -60,11 +60,12 @@ class MachineOp:
     MARK: Final = 0
     """Does nothing. Its entry carries the feature level into a group that no client uses."""
     RUN: Final = 1
-    """``[target, key]``: a due call in the leader's queue, which becomes ``EFFECTS`` when it has run."""
+    """A due call in the leader's queue, with the arguments ``[target, key]``. It becomes ``EFFECTS`` once it
+    has run."""
     EFFECTS: Final = 2
-    """``[target]``, with the effects of a due call."""
+    """The effects of a due call. The arguments are ``[target]``, and the body has the effects."""
     PART: Final = 3
-    """``[target, index]``, with a part of a payload."""
+    """One part of a large payload. The arguments are ``[target, index]``, and the body has the part."""
 
 
 MARK: Final = Internal(Type.MACHINE, MachineOp.MARK, [], b"")
@@ -77,7 +78,8 @@ class Payload(NamedTuple):
     rows: dict[bytes, bytes | None]
     actions: list[tuple[int, bytes, bytes]]
     alive: list[int]
-    """The sessions that the call saw alive. It may also have seen ended ones, which stay ended."""
+    """The sessions that the call saw alive. Those that it saw as ended need no check, because they stay
+    ended."""
 
 
 _encode: Final[Any] = msgpack.Encoder().encode

@@ -47,9 +47,9 @@ from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U16, U64
 
 ACTIVATION: Final = struct.Struct(">16sQQI")
-"""The hash of all chunks, the source's revision, the number of its timers, and the number of slots with the
-source's level in the upper byte. A :data:`SLOT_TIME` for each slot follows, then the numbers of sessions that
-have ended since they were staged."""
+"""The header of an ACTIVATE body. It has the hash of all chunks, the source's revision, the number of its
+timers, and the number of slots with the source's feature level in the upper byte. A :data:`SLOT_TIME` for
+each slot follows, then the numbers of sessions that have ended since they were staged."""
 LEVEL_SHIFT: Final = 24
 """The bit position of the source's feature level in the last field of ``ACTIVATION``. Below level 5 that byte
 is 0, as in earlier releases."""
@@ -97,7 +97,7 @@ class SlotExport:
         self.move: Final = move
         self.attempt: Final = attempt
         self.slots: Final = dict(slots)
-        """The slots with their present epochs."""
+        """The slots with their current epochs."""
         self.chunks = 0
         """The number of chunks that :meth:`stage` has returned."""
         self.sent = 0
@@ -150,7 +150,7 @@ class SlotExport:
     def stage(self, bytes_max: int, budget: WorkBudget | None = None) -> bytes | None:
         """Returns the body of the next chunk of rows for the slots' new group, which exceeds ``bytes_max`` by
         at most about one row. Returns None if none of the examined rows had to be sent. It reads until
-        ``budget`` is spent, which is that of a whole round unless given.
+        ``budget`` is spent, by default the budget of a whole round.
 
         The store must already have the rows of the last flush, or outdated rows would be sent.
         """
@@ -211,7 +211,8 @@ class SlotExport:
     def _current(self, key: bytes) -> bytes:
         """Encodes the current state of the row ``key`` as a change to send to the slots' new group."""
         row = self._rows.get(key)
-        # The key has the target's form. Here, the timers of a slot that never moved are among the group's.
+        # ``key`` is in the target group's form. In this group, the timers of a slot that never moved are in
+        # the group's timer table.
         if row is None and key[2 : len(_TIMERS)] == _TIMERS[2:]:
             row = self._rows.get(_TIMERS + key[len(_TIMERS) :])
             if row is not None and U16.pack(timer_slot(row)) != key[:2]:
@@ -251,8 +252,8 @@ class SlotExport:
         slots. The record's ``number`` field must be :attr:`chunks`, the number of chunks sent, so that the
         target can check that it has them all.
 
-        Call this when the export is complete. The body contains the source group's log time, so build it anew
-        for each attempt.
+        Call this when the export is complete. The body contains the source group's log time, so build it
+        again for each attempt.
         """
         made, revision = self._slots.timers.count.made, self._context.revision
         count = len(self.slots) | self._context.level_carried << LEVEL_SHIFT

@@ -9,8 +9,8 @@ The trap: ACTIVATE must not pass the row by itself. The client may be ending its
 that moment, because it holds nothing there, and would release a lock that it still relies on
 (``tests/models/moved_lease.py``).
 
-A row that an ordinary command began has the number of that command's registration as its incarnation. For any
-later row in the slot, the client chooses a higher one.
+A row that was created by an ordinary command has the number of that command's registration as its
+incarnation. For any later row in the slot, the client chooses a higher one.
 """
 
 from __future__ import annotations
@@ -40,7 +40,8 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
     if present >= incarnation:  # A retry, or a delayed JOIN that must not replace the newer row.
         return Code.OK if present == incarnation else Code.CONDITION, []
     moved = sessions.moved.get(slot)
-    if moved is None:  # No row came with the slot. The client follows a takeover, or a restored backup.
+    # No row came with the slot: the client sends this JOIN after a takeover or a restore from backup.
+    if moved is None:
         if present:
             sessions.attach(own, own.dedups[slot], incarnation)
             sessions.touch_session(own)
@@ -59,7 +60,8 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
         sessions.pass_row(slot, own, spent[0], 0)
     namesake = moved.clients.get((own.number, own.id))
     if namesake is not None and namesake is not inherited:
-        # After the end of the registration, its late commands would count as those of this row.
+        # Hide this row from the client. Otherwise, once the registration has ended, its late commands would
+        # be attributed to this row.
         sessions.pass_row(slot, namesake, namesake, 0)
     if inherited is None:  # The client begins a new incarnation.
         sessions.begin_row(own, slot, revision, incarnation)

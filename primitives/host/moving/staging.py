@@ -20,10 +20,10 @@ DELETE: Final = 2
 DROP: Final = 3
 """Removes the rows from the first to the second key, both included."""
 Change = tuple[int, bytes, bytes]
-"""One of the constants above, the key, and the value or the last key."""
+"""A row change: its kind (PUT, DELETE or DROP), the key, and the value or, for DROP, the last key."""
 
 _CHANGE: Final = struct.Struct(">BII")
-"""The kind of change and the lengths of its two parts."""
+"""The header of an encoded change: its kind, and the lengths of its key and value."""
 DIGEST_BYTES: Final = 16
 NO_DIGEST: Final = bytes(DIGEST_BYTES)
 

@@ -1,4 +1,4 @@
-"""Reads what a group must know of slots that arrive or leave: their names, and their first timers."""
+"""Reads the names and the earliest timers of slots that arrive in a group or leave it."""
 
 from __future__ import annotations
 
@@ -14,23 +14,24 @@ from quorate.primitives.wire.ids import CATALOG_ID
 
 
 class SlotSurvey:
-    """The names and first timers in some slots. The slots' stored rows must not change while it is read."""
+    """Collects the primitives' names and the earliest timer of each given slot. The slots' stored rows must
+    not change during the scan."""
 
     __slots__ = ("_reader", "_rows", "first_timers", "names")
 
     def __init__(self, rows: Rows, slots: Iterable[int], *, with_timers: bool) -> None:
         self._rows: Final = rows
         self.names: Final[dict[int, list[tuple[bytes, bytes]]]] = {slot: [] for slot in slots}
-        """By slot: each name, with its row in the catalog."""
+        """For each slot, its primitives' names, each with its row in the catalog."""
         self.first_timers: Final[dict[int, bytes]] = {}
-        """By slot that has timers: the handle of the earliest."""
+        """The handle of the earliest timer, for each slot that has timers."""
         prefixes = [table_prefix(slot, CATALOG_ID, 0, NAMES) for slot in self.names]
         if with_timers:
             prefixes += [host_prefix(slot, HostTable.TIMER) for slot in self.names]
         self._reader: Final = RangeReader(under(prefixes))
 
     def advance(self, budget: WorkBudget) -> bool:
-        """Reads on until ``budget`` is spent. Returns whether everything is read."""
+        """Continues reading until ``budget`` is spent. Returns whether everything is read."""
         for key, row in self._reader.read(self._rows, budget):
             slot = key[0] << 8 | key[1]
             if key.startswith(host_prefix(slot, HostTable.TIMER)):

@@ -1,4 +1,4 @@
-"""Postpones the deletion of a partition until its holders have let go.
+"""Postpones the deletion of a partition until its holders have released their grants.
 
 A holder relies on the time that its lease has promised. So a deletion only marks a partition in which
 something is held: it *drains*. Its state machine grants nothing more, and accepts releases as before. The log
@@ -6,11 +6,12 @@ entry that ends the last hold deletes the partition.
 
 A client that holds something for a while sends ATTEND, whose reply is deferred until the deletion begins. It
 sends LET_GO when its program has released the grants, or their promised time is over. Older clients send
-neither, and hold on until they release, or delete the primitive themselves.
+neither, and keep their grants until they release them, or delete the primitive themselves.
 
 The caller of a deletion waits if the primitive has contents. The partitions of a map do not know that caller,
-and an older client would wait for itself for ever. So such a deletion waits for an older client at most
-``TIMEOUTS_WAITED`` of its session timeouts. It waits for any other holder until that lets go.
+and an older client would wait for itself forever. So such a deletion waits for an older client at most
+``TIMEOUTS_WAITED`` of its session timeouts. It waits for any other holder until that holder releases its
+grants.
 """
 
 from __future__ import annotations
@@ -85,7 +86,8 @@ class Draining:
         context = self._execution.context
         changed, context.draining = context.draining, []
         for key in changed:
-            if self._reservations.is_reserved(key):  # The reservation's end comes back here.
+            # This partition is checked again when its reservation ends.
+            if self._reservations.is_reserved(key):
                 continue
             instance = self._instances.find(key)
             if instance is not None and self._began_ms(instance) >= 0 and self._keeper(instance) is None:
@@ -96,7 +98,7 @@ class Draining:
 
         First it notifies these sessions of the deletion, one batch each time. Then, if the primitive stores
         data besides grants, as a map does, it checks regularly for clients of older releases, which cannot be
-        notified. Their grants are released by force after a time limit.
+        notified. Their grants are released by force after a timeout.
         """
         _, step, target = OF_TARGET.unpack_from(payload)
         key = target_of(target)

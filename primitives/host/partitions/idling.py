@@ -6,7 +6,7 @@ again. So a busy lock costs two timers in that time, and nothing for each grant.
 it is marked, another timer removes it ``Machine.IDLE_MS`` later, unless a use disarms that timer before.
 
 The next write creates the name again. Tokens are revisions, so they still grow. Watches are not replicated:
-a node that serves one reports that as a use (see ``shards/engine/watches/node_watches.py``).
+a node that serves one reports the watch as a use (see ``shards/engine/watches/node_watches.py``).
 """
 
 from __future__ import annotations

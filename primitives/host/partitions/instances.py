@@ -15,7 +15,7 @@ from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
 from quorate.primitives.wire.records import Type
 
 _INSTANCE_BYTES: Final = 460
-"""The memory of an instance with its key, without its tables and its configuration."""
+"""The approximate bytes of memory of an instance with its key, without its tables and its configuration."""
 _SLOT_ENTRY_BYTES: Final = 60
 """The approximate memory of one key in the cache of the host's per-slot tables."""
 

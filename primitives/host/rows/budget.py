@@ -1,16 +1,16 @@
 """Limits the work of background jobs, so that no job keeps a node from answering.
 
 **Every background job has a budget for each round, and its seeks, rows and bytes count toward it.** A row
-counts once it is read, also if the job then skips it. A job stops after the row that spends its budget, and
-continues in a later round. All groups of a node share the budget of one kind of job, so more groups make no
-round longer. Different kinds share nothing, so none starves another.
+counts once it is read, even if the job then skips it. A job stops after the row that spends its budget, and
+continues in a later round. All groups of a node share the budget of one kind of job, so adding groups does
+not make a round longer. Different kinds share nothing, so none starves another.
 
 - Measuring a copy, exporting moving slots, and applying the entries of jobs each have a :class:`WorkBudget`
   in the engine's ``NodeContext``.
 - Snapshots, backups, hashes and the counts for quotas read with one cursor. They take one slice in a round,
   which is no larger than that budget.
 - Deletions and expiry run as timers, and every replica must stop them at the same row. So a FIRE record has a
-  budget of its own (``firing.py``), which counts only what no cache and no flush can change.
+  budget of its own (``firing.py``), which counts only work that does not depend on caching or flushing.
 
 Seeks have a limit of their own, because even a seek that finds nothing reads a block from each level of the
 store. Next to a large value, that block is as large as the value.
@@ -42,13 +42,13 @@ class WorkBudget:
 
     @property
     def is_spent(self) -> bool:
-        """Whether the slice must end."""
+        """Whether a limit is reached, so that the current slice of work must end."""
         return self.is_limited and (
             self.size >= self._size_max or self.rows >= self._rows_max or self.seeks >= self._seeks_max
         )
 
     def renew(self) -> None:
-        """Begins the next slice."""
+        """Resets the counters for the next slice of work."""
         self.seeks = self.rows = self.size = 0
 
     def count_row(self, size: int) -> None:
@@ -57,14 +57,14 @@ class WorkBudget:
         self.size += size
 
     def add(self, other: WorkBudget) -> None:
-        """Counts all that ``other`` has counted."""
+        """Adds the seeks, rows and bytes that ``other`` has counted."""
         self.seeks += other.seeks
         self.rows += other.rows
         self.size += other.size
 
 
 def unlimited() -> WorkBudget:
-    """Returns a budget for work that cannot wait for another round."""
+    """Returns a budget that is never spent, for work that cannot wait for another round."""
     budget = WorkBudget()
     budget.is_limited = False
     return budget

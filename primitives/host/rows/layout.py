@@ -90,7 +90,7 @@ def drop_payload(target: bytes) -> bytes:
 
 
 def deletion_payload(slot: int, revision: int, partitions: int) -> bytes:
-    """Returns the payload of the timer that reminds the leader to go on deleting a primitive's partitions,
+    """Returns the payload of the timer that reminds the leader to continue deleting a primitive's partitions,
     which may be in other groups. ``slot`` and ``revision`` are the primitive's id, and ``partitions`` is its
     number of partitions."""
     return DELETION.pack(HostTimer.DELETION, slot, revision, partitions)
@@ -144,18 +144,23 @@ class HostTable:
     """By partition (``TARGET``): a :class:`Mark` that says whether it is draining, held or idle. Used from
     feature level 8 on."""
     UNSENT: Final = 17
-    """By session number and sequence: a call whose reply no client has got, from level 13 on."""
+    """By session number and sequence: a mark for a call whose reply was never sent. Used from feature level
+    13 on."""
     RESERVATION: Final = 18
-    """By attempt: its prepared steps. This table and the following ones exist from level 14 on."""
+    """By attempt at a transaction across groups: its prepared steps. This table and the following ones exist
+    from feature level 14 on."""
     DECISION: Final = 19
-    """By committed attempt: its other slots."""
+    """By committed attempt at a transaction across groups: the other slots that take part in it."""
     PARKED: Final = 20
-    """By attempt and handle: a due timer that waits for the reservation."""
+    """By transaction attempt and timer handle: a due timer that is postponed until the attempt's reservation
+    ends."""
     ATTEMPTS: Final = 21
-    """The slot's floor, and whether its timer for attempts is armed. Under ``GROUP_SLOT``: the slots with
-    that timer, and the empty key if there ever was one."""
+    """The slot's floor (the ticket revision that a transaction's COMMIT must exceed), and whether its timer
+    for transaction attempts is armed. Under ``GROUP_SLOT``: the slots with that timer, and the empty key if
+    any slot ever had one."""
     PAUSE: Final = 22
-    """By token: the timer that ends a backup's pause of the group's decisions."""
+    """By token: the timer that ends a pause, during which a backup stops the group from committing
+    transactions across groups."""
 
 
 def timer_slot(row: bytes) -> int:

@@ -20,8 +20,8 @@ class RangeReader:
     __slots__ = ("_unread",)
 
     def __init__(self, ranges: Sequence[tuple[bytes, bytes | None]]) -> None:
-        """``ranges`` are ascending and do not overlap. Each is a first key and the key after the last; None
-        stands for no end."""
+        """``ranges`` must be ascending and must not overlap. Each is a start key and an exclusive end key,
+        which is None for no end."""
         self._unread: Final[list[tuple[bytes, bytes | None]]] = list(reversed(ranges))
 
     @property
@@ -51,7 +51,7 @@ class RangeReader:
                 unread.clear()
 
     def skip_range(self) -> None:
-        """Skips the rest of the range of the last row. That range must have an end."""
+        """Skips the rest of the range that contains the row yielded last. That range must have an end."""
         end = self._unread[-1][1]
         if end is not None:
             self._unread[-1] = end, end

@@ -1,7 +1,8 @@
 """Pauses COMMIT and FORGET in a group, so that a backup has all of a transaction or none.
 
-While all groups are paused, the decision rows stay the same. Copies of the groups from any moments in that
-time fit together: each decided attempt is finished in a slot, or still has its reservation and its row.
+While all groups are paused, the decision rows stay the same. Copies of the groups taken at any moments during
+the pause are consistent: in each slot, a decided attempt is either finished, or still has its reservation and
+its decision row.
 """
 
 from __future__ import annotations
@@ -17,11 +18,12 @@ from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.ids import GROUP_SLOT
 
 EXPIRED: Final = "the pause of a group has expired"
-"""Never change this text: a backup matches it, and tries again."""
+"""The error of resuming a pause that has already ended. Never change this text: a backup matches on it to
+decide to retry."""
 
 
 class Pauses:
-    """The pauses of a group, each under a token that is used only once."""
+    """Tracks the pauses of commit decisions in a group. Each pause has a token that is used only once."""
 
     __slots__ = ("_instances", "_rows", "_timers")
 
@@ -47,7 +49,8 @@ class Pauses:
         return sorted(self._loaded())
 
     def pause(self, token: bytes, until_ms: int) -> Result:
-        """Begins a pause, unless it has begun."""
+        """Begins a pause that lasts until ``until_ms``. Does nothing if a pause with this token is already
+        active."""
         rows = self._loaded()
         if token not in rows:
             rows[token] = self._timers.arm(until_ms, HOST_TARGET, bytes((HostTimer.RESUME,)) + token)
@@ -55,7 +58,7 @@ class Pauses:
         return OK
 
     def resume(self, token: bytes) -> Result:
-        """Ends a pause. CONDITION: it has ended before."""
+        """Ends the pause with this token. Returns the code CONDITION if it has already ended."""
         timer = self._loaded().pop(token, None)
         if timer is None:
             return Code.CONDITION, EXPIRED.encode()
