@@ -24,11 +24,12 @@ GENERATORS: Final = (
     "errors_page",
     "limits_page",
 )
-"""Each is imported only when its turn comes, because it may import what an earlier one has just written."""
+"""The generator modules, in running order. Each is imported just before it runs, because it may import a file
+that an earlier generator writes."""
 
 
 def files(generator: str) -> dict[Path, str]:
-    """Returns the text of each file of a generator."""
+    """Runs one generator, and returns the text of each of its output files by path."""
     found: dict[Path, str] = import_module(f"quorate.ops.generators.{generator}").files()
     return found
 

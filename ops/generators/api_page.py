@@ -24,7 +24,7 @@ from quorate.ops.generators.page_text import ROLE, bullets, markdown, slug
 from quorate.primitives.registry import TYPES
 
 WIDTH: Final = 100
-"""Longer signatures take several lines."""
+"""Signatures longer than this are wrapped over several lines."""
 HEAD: Final = """\
 <!-- `make generated` writes this page from the docstrings. Do not edit. -->
 # Python API
@@ -123,7 +123,7 @@ A real cluster for tests. The [testing guide](../use/testing.md) has examples, a
 pytest."""
 
 _PARAMETERS: Final = re.compile(r", (?=\*|\w+[:=])")
-"""The commas between parameters, and not those within their types."""
+"""Matches the commas between parameters, but not the commas inside their types."""
 
 
 def files() -> dict[Path, str]:
@@ -131,7 +131,7 @@ def files() -> dict[Path, str]:
 
 
 class Bare(str):
-    """A text that signatures show without quotes."""
+    """A string whose ``repr`` has no quotes, so that a formatted signature shows it as code."""
 
     __repr__ = str.__str__
 
@@ -140,7 +140,8 @@ class Bare(str):
 
 
 def fields(kind: type) -> Iterator[tuple[str, str]]:
-    """The declarations of a class's documented fields, and the names of its attributes, with their texts."""
+    """Yields (declaration, docstring) for each documented public field of a class, then (name, docstring) for
+    each attribute."""
     for one in class_of(kind).fields:
         if one.doc and not one.name.startswith("_"):
             yield ast.unparse(one.node).replace("'", '"'), one.doc
@@ -148,23 +149,25 @@ def fields(kind: type) -> Iterator[tuple[str, str]]:
 
 
 def constant(name: str, value: object) -> str:
-    """The text below a constant, which is defined beside its class."""
+    """Returns the docstring below a constant, found in the module that defines the constant's class."""
     kind: type = type(value)
     return next(one.doc for one in variables(class_of(kind).module.body) if one.name == name)
 
 
 def default(value: object) -> object:
-    """The default of a parameter, as signatures show it."""
+    """Returns a parameter's default in the form that a signature should show."""
     if type(value) is object:
         return Bare("...")
     return Bare("LINEARIZABLE") if value is quorate.LINEARIZABLE else value
 
 
 def call(name: str, function: Callable[..., Any]) -> str:
-    """How a function or method is called."""
+    """Formats the signature of a function or method, with ``await`` if it is async. Long signatures are
+    wrapped."""
     shown = inspect.signature(function)
     overloads = [inspect.signature(one) for one in get_overloads(function)]
-    if overloads and "Never" in str(overloads[0]):  # The first is for handles without `type=`.
+    # Skip the first overload, which is for handles without `type=`.
+    if overloads and "Never" in str(overloads[0]):
         shown = overloads[1].replace(parameters=list(shown.parameters.values()))
     parameters = [
         one.replace(annotation=Bare(one.annotation), default=default(one.default))
@@ -191,7 +194,7 @@ class Member(NamedTuple):
 
     name: str
     origin: Any
-    """The object that defines it. Classes that inherit it have the same one."""
+    """Identifies the member's definition. All classes that inherit the member have the same origin."""
     declaration: str
     text: str
     is_method: bool
@@ -199,7 +202,7 @@ class Member(NamedTuple):
 
 @cache
 def members(kind: type) -> tuple[Member, ...]:
-    """The members that users see."""
+    """Returns the documented public members of a class."""
     return tuple(
         found
         for found in everything(kind)
@@ -208,7 +211,7 @@ def members(kind: type) -> tuple[Member, ...]:
 
 
 def everything(kind: type) -> Iterator[Member]:
-    """All members, also internal ones."""
+    """Yields all members of a class, including internal ones."""
     classes = {
         parameter.__name__: argument.__name__
         for base in getattr(kind, "__orig_bases__", ())
@@ -224,7 +227,7 @@ def everything(kind: type) -> Iterator[Member]:
         versions = [vars(base)[name] for base in kind.__mro__ if name in vars(base)]
         found = versions[0]
         if inspect.isfunction(found) and is_private(found.__doc__ or ""):
-            found = versions[-1]  # An internal override hides no public method.
+            found = versions[-1]  # Document the public base method, not its internal override.
         member = getattr(found, "__func__", found)
         text = inspect.getdoc(member) or ""
         if isinstance(member, property):
@@ -240,18 +243,20 @@ def everything(kind: type) -> Iterator[Member]:
 
 
 class Page:
-    """Writes the page."""
+    """Builds the API reference page."""
 
     def __init__(self) -> None:
         self._parts: Final[list[tuple[str, str]]] = []
-        """Paragraphs, each with what comes before the names of its section, such as ``testing.``."""
+        """The page's paragraphs as (prefix, text). The prefix qualifies the names in that section, such as
+        ``testing.``."""
         self._prefix = ""
         self._contents: Final[list[str]] = []
         self._anchors: Final[dict[str, str]] = {}
         self._errors: Final = public_errors()
-        """They have a page of their own."""
+        """The public errors, which are documented on a separate page."""
         self._seen: Final[dict[Any, str]] = {}
-        """Where each member is described: classes that inherit it refer to that."""
+        """The class under which each member was first described. Classes that inherit the member link
+        there."""
 
     def text(self) -> str:
         types = [found.handle for found in TYPES]
@@ -328,14 +333,16 @@ class Page:
             self._write(f"As for :class:`{where}`: {', '.join(found)}.")
 
     def _linked(self, prefix: str, text: str) -> str:
-        """Replaces references by links to their headings, or by code."""
+        """Replaces each cross-reference with a link to its heading, or with inline code if it has no
+        heading."""
 
         def link(match: re.Match[str]) -> str:
             name = match[2].rpartition(".")[2] if match[1] else match[2].removeprefix("quorate.")
             if name in self._errors:
                 return f"[`{name}`](errors.generated.md#{slug(name)})"
             if prefix and match[2] == f"quorate.{name}" and prefix + name in self._anchors:
-                # A full name means that of `quorate`, although this section has one of the same name.
+                # A fully qualified name refers to the class in `quorate`, even if this section has one of the
+                # same name.
                 return f"[`{match[2]}`](#{self._anchors[name]})"
             anchor = self._anchors.get(prefix + name, self._anchors.get(name))
             return f"`{name}`" if anchor is None else f"[`{name}`](#{anchor})"
@@ -351,15 +358,17 @@ def async_classes() -> dict[str, type]:
 
 
 def shared_members(kind: type) -> set[str]:
-    """The members of a blocking class that its async twin or another blocking class has, too."""
-    # All iterators for threads are `Items`, but only some of the async ones.
+    """Returns the names of a blocking class's members that its async counterpart or a public blocking base
+    class also has."""
+    # `Items` stands for every blocking iterator but only for some async ones, so it is documented in full.
     twin = object if kind is quorate.blocking.Items else async_classes().get(kind.__name__, object)
     bases = [base for base in kind.__mro__[1:] if hasattr(quorate.blocking, base.__name__)]
     return {member.name for one in (twin, *bases) for member in members(one)}
 
 
 def blocking_names() -> list[str]:
-    """Functions of ``quorate.blocking``, and classes that have more than their async twins."""
+    """Returns the names of the functions of ``quorate.blocking``, and of its classes that have members that
+    their async counterparts lack."""
     things = {name: getattr(quorate.blocking, name) for name in dir(quorate.blocking) if name[0] != "_"}
     functions = [name for name, thing in things.items() if inspect.isfunction(thing)]
     classes = [name for name, thing in things.items() if inspect.isclass(thing)]
@@ -371,10 +380,10 @@ def blocking_names() -> list[str]:
 
 
 def code(text: str) -> str:
-    """A block of Python."""
+    """Wraps ``text`` in a Markdown code block for Python."""
     return f"```python\n{text}\n```"
 
 
 def row(docstring: str | None) -> str:
-    """A docstring on one line."""
+    """Converts a docstring to Markdown on a single line."""
     return " ".join(markdown(docstring or "").split())

@@ -1,7 +1,7 @@
 """Writes the blocking classes from the async ones.
 
-It begins with ``Client`` and follows what its methods return. So a class, a method or an argument that is new
-in the async client appears in the blocking one without a change here.
+The generator starts at ``Client`` and follows the return types of its methods. So a new class, method or
+argument of the async client appears in the blocking client without a change here.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ _BY_HAND: Final = {
     for name, kind in vars(module).items()
     if isinstance(kind, type) and home(kind) == module.__name__
 }
-"""The module of each class that is not generated."""
+"""Maps the name of each handwritten blocking class to its module."""
 _HANDLES: Final = frozenset(found.handle for found in TYPES)
 
 
@@ -73,7 +73,7 @@ def files() -> dict[Path, str]:
 
 
 def is_async(kind: object) -> bool:
-    """Whether a class has public methods that wait, so that it needs a blocking twin."""
+    """Whether a class has public async methods, so that it needs a blocking counterpart."""
     return (
         isinstance(kind, type)
         and is_ours(kind)
@@ -87,7 +87,7 @@ def is_async(kind: object) -> bool:
 
 
 def is_by_hand(kind: type) -> bool:
-    """Whether the blocking twin of a class is written by hand."""
+    """Whether the blocking counterpart of a class is handwritten instead of generated."""
     return kind.__name__ in _BY_HAND
 
 
@@ -143,7 +143,8 @@ class Writer:
         self.classes[read.name] = "".join(parts)
 
     def _bases(self, kind: type) -> list[str]:
-        """The bases of the blocking class. Writes those that have public members, and skips the others."""
+        """Returns the base classes of the blocking class. Generates each base that has public members, and
+        replaces any other base by its own bases."""
         found: list[str] = []
         module = class_of(kind).module
         for base, node in zip(kind.__bases__, class_of(kind).bases or [ast.Name("object")], strict=False):
@@ -152,7 +153,8 @@ class Writer:
             elif not is_ours(base):
                 continue
             elif is_by_hand(base):
-                if isinstance(node, ast.Subscript):  # Its parameter is a class, and has to come first.
+                # Its type argument is a class that must be written first.
+                if isinstance(node, ast.Subscript):
                     self._write(module.resolve(_class_name(node.slice)))
                 found.append(self._type(node, module))
             elif _members(class_of(base)):
@@ -214,7 +216,8 @@ class Writer:
         return method(name, parameters, returned, _docstring(read.doc, 8, module), f"return {body}")
 
     def _signature(self, module: Module, read: Method, *, waits: bool) -> tuple[list[str], list[str]]:
-        """The parameters of the blocking method, and the arguments that it passes on."""
+        """Returns the parameters of the blocking method, and the arguments that it forwards to the async
+        method."""
         positional = [self._parameter(module, read.parameters[0])]
         star, keywords, rest, arguments = "*", [], [], []
         for one in read.parameters[1:]:
@@ -241,7 +244,8 @@ class Writer:
         return [*positional, *keywords, *rest], arguments
 
     def _passed(self, module: Module, one: Parameter) -> str:
-        """An argument as it is passed on. The client's thread must not run what a lazy iterable does."""
+        """Returns the expression that forwards a parameter. Iterables are copied first, so that the client's
+        thread never runs a lazy iterable's code."""
         options = () if one.annotation is None else _options(one.annotation)
         element = next(filter(None, (_element(option, "Iterable") for option in options)), None)
         if element is None:
@@ -255,7 +259,7 @@ class Writer:
     # --- Names ----------------------------------------------------------------------------------------
 
     def _is_twin(self, node: ast.expr, module: Module) -> bool:
-        """Whether a type, apart from None, is a class with a blocking twin."""
+        """Whether a type, ignoring ``| None``, is an async class that has a blocking counterpart."""
         parts = [_class_name(part) for part in _options(node)]
         twins = [is_async(module.resolve(part)) for part in parts if part != "None"]
         if any(twins) and len(twins) > 1:
@@ -263,7 +267,8 @@ class Writer:
         return any(twins)
 
     def _type(self, node: ast.expr, module: Module) -> str:
-        """A type or default value, with the names of this module. Notes what has to be imported."""
+        """Returns the source of a type or default value, using the names of the generated module. Records the
+        imports that it needs."""
 
         class Names(ast.NodeTransformer):
             def visit_Name(_, node: ast.Name) -> ast.expr:
@@ -282,7 +287,7 @@ class Writer:
                 self._waiting.append(found)
             return name
         where, original = module.origin(name)
-        if original in _HANDLES:  # A type of the same name as a class, such as codec.Value.
+        if original in _HANDLES:  # Qualify a type that shares a handle's name, such as codec.Value.
             package, _, last = where.rpartition(".")
             self._imports.add((package, last))
             return f"{last}.{original}"
@@ -292,13 +297,13 @@ class Writer:
 
 
 def _section(module: str) -> int:
-    """The place of an import: the standard library, other packages, then Quorate."""
+    """Sort key of an import: 0 for the standard library, 1 for other packages, 2 for Quorate."""
     package = module.partition(".")[0]
     return 0 if package in sys.stdlib_module_names else 2 if package == "quorate" else 1
 
 
 def _options(node: ast.expr) -> Iterator[ast.expr]:
-    """The types of ``A | B``."""
+    """Yields each member of a union type such as ``A | B``."""
     if isinstance(node, ast.BinOp):
         yield from _options(node.left)
         yield from _options(node.right)
@@ -325,7 +330,7 @@ def _element(node: ast.expr | None, container: str) -> ast.expr | None:
 # --- Docstrings --------------------------------------------------------------------------------------
 
 _WORDS: Final = (
-    # Nothing can interrupt the block of a thread.
+    # A thread's `with` block cannot be cancelled, so describe how a loss shows instead.
     (
         r"the block is cancelled and SessionLost raised",
         "``grant.lost`` is true then, and leaving the block raises SessionLost",
@@ -334,7 +339,7 @@ _WORDS: Final = (
     (r"which raises SessionLost, or if", "and leaving the block raises SessionLost, or if"),
     (r" In a cancelled block that may take up to a second.", ""),
     (r" Wrap it in ``contextlib.aclosing`` if you leave the loop early.", ""),
-    # Everything else is the same, without an event loop.
+    # The rest only removes async syntax and event loop terms.
     (r"\ban ``async with``", "a ``with``"),
     (r"\basync (with|for)\b", r"\1"),
     (r"\bawait ", ""),
@@ -348,13 +353,14 @@ _WORDS: Final = (
     (r"\btasks\b", "threads"),
 )
 _TASK_WORDS: Final = 2
-"""The last of them are about an event loop's tasks."""
+"""How many entries at the end of ``_WORDS`` replace "task", in the event loop's sense, with "thread"."""
 _OWN_TASKS: Final = "quorate.primitives.types.work_queue.handle"
-"""In this module, tasks are those of a work queue."""
+"""In this module's docstrings, "task" means a work queue's task, so it must not become "thread"."""
 
 
 def _docstring(text: str, indent: int, module: Module) -> str:
-    """A docstring of the async client's ``module``, for the blocking one."""
+    """Rewrites a docstring from the async client's ``module`` for the blocking client, and returns it as
+    indented source."""
     for pattern, word in _WORDS[:-_TASK_WORDS] if module.name == _OWN_TASKS else _WORDS:
         text = re.sub(pattern.replace(" ", r"\s+"), word, text)
     if module.name == _OWN_TASKS:
@@ -365,7 +371,7 @@ def _docstring(text: str, indent: int, module: Module) -> str:
 
 
 def _refilled(text: str, width: int) -> str:
-    """Wraps the paragraphs that have grown too wide."""
+    """Wraps again each paragraph that the replacements have made wider than ``width``."""
     paragraphs = text.split("\n\n")
     for at, paragraph in enumerate(paragraphs):
         is_code = "```" in paragraph

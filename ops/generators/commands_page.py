@@ -1,10 +1,11 @@
 """Writes ``docs/reference/commands.generated.md`` from the commands in ``ops/commands``.
 
 Each command gets its usage, its ``--help`` text, and its notes. Notes are for what is too long for
-``--help``, such as tables and examples. They stand in the docstring of the command's module:
+``--help``, such as tables and examples. They are written in the docstring of the command's module:
 
 - The first paragraph begins with the command, as in ``quorate member``. The page leaves it out.
-- The other paragraphs are that command's notes. A line such as ``## member add`` begins those of another one.
+- The other paragraphs are that command's notes. A line such as ``## member add`` begins the notes of another
+  command.
 - Notes are Markdown, with links from the root of the repository.
 - The tests run every ``console`` block. Use ``sh`` or ``text`` for a block that must not run.
 """
@@ -28,7 +29,7 @@ from quorate.ops.nodes.options import Options
 from quorate.primitives.registry import TYPES
 
 USAGE_WIDTH: Final = 88
-"""Longer lines would need a scroll bar in the site."""
+"""Usage lines longer than this would need a scroll bar on the documentation site."""
 HEAD: Final = """# Commands
 
 <!-- `make generated` writes this page from ops/commands/. Edit the docstrings there. -->
@@ -47,7 +48,7 @@ class Shared(NamedTuple):
     title: str
     text: str
     samples: Mapping[str, str]
-    """Commands that have these options, each with the names of those to take from it."""
+    """Maps a sample command to the names of the shared options whose help is taken from that command."""
 
     @property
     def link(self) -> str:
@@ -83,7 +84,8 @@ SHARED: Final = (
 UNLISTED: Final = ("--together", "--read", "--show-position")
 """Usage lines leave out these options and the common ones, which nearly every line would have."""
 OBVIOUS: Final = {"map put": ("key", "value"), "lock run": ("command",)}
-"""Arguments whose usual help is not repeated for each command of a type, by a command that has them."""
+"""Arguments whose standard help the page omits from the commands of primitives. Each key is a sample command
+that supplies that help."""
 
 
 def files() -> dict[Path, str]:
@@ -102,7 +104,7 @@ def files() -> dict[Path, str]:
 
 
 def index(program: App, sections: Mapping[str, list[str]]) -> Iterator[str]:
-    """A table of the top-level commands for each section of ``quorate --help``."""
+    """Yields a table of the top-level commands for each section of ``quorate --help``."""
     yield "## Index"
     for title, names in sections.items():
         rows = (f"| [`{name}`](#{name}) | {inline(program.about(name))} |" for name in names)
@@ -136,7 +138,8 @@ def command_of(words: str) -> Command:
 
 
 def section(words: str, notes: dict[str, list[str]]) -> Iterator[str]:
-    """The paragraphs about a command, or a group of them. Removes the notes that it uses."""
+    """Yields the paragraphs about a command or a command group. Removes the notes that it uses from
+    ``notes``."""
     found = find(words)
     yield f"{'#' * (2 + len(words.split()))} {words}"
     if isinstance(found, Command):
@@ -151,7 +154,7 @@ def section(words: str, notes: dict[str, list[str]]) -> Iterator[str]:
 
 
 def described(command: Command) -> Iterator[str]:
-    """The usage and the help of a command."""
+    """Yields the paragraphs with a command's usage, help text and options."""
     helps = helps_of(command)
     options = [one for one in dict.fromkeys(command.options.values()) if not is_setting(command, one)]
     homes = {one: shared_items().get(item(one, helps)) for one in options}
@@ -175,7 +178,7 @@ def described(command: Command) -> Iterator[str]:
 
 
 def is_setting(command: Command, option: Argument) -> bool:
-    """Whether the page of settings has this option."""
+    """Whether the settings page documents this option."""
     return option.bundle is not None and command.bundles[option.bundle] is Options
 
 
@@ -192,7 +195,7 @@ def obvious_helps() -> set[tuple[str, str]]:
 
 
 def item(one: Argument, helps: Mapping[str, str]) -> str:
-    """An argument or option with its help and default, as an item of a list."""
+    """Formats an argument or option, with its help and default, as a Markdown list item."""
     if one.positional:
         name = f"`{one.usage.strip('[]')}`"
     else:
@@ -211,7 +214,8 @@ def items_of(shared: Shared) -> list[str]:
 
 @cache
 def shared_items() -> dict[str, Shared]:
-    """The item of each shared option. A command shares an option only if its item would be the same."""
+    """Maps the list item of each shared option to its set of shared options. A command's option counts as
+    shared only if its item is identical."""
     found: dict[str, Shared] = {}
     for shared in SHARED:
         for words, names in shared.samples.items():
@@ -222,7 +226,8 @@ def shared_items() -> dict[str, Shared]:
 
 
 def usage(command: Command, options: list[Argument]) -> str:
-    """The command with its arguments and these options."""
+    """Formats the usage line of a command with its arguments and these options, wrapped at
+    ``USAGE_WIDTH``."""
     arguments = [one.usage for one in command.arguments]
     last = [arguments.pop()] if arguments and arguments[-1].startswith("-- ") else []
     settings = ["[SETTINGS]"] if Options in command.bundles.values() else []
@@ -235,7 +240,8 @@ def usage(command: Command, options: list[Argument]) -> str:
 
 
 def bracketed(options: list[Argument]) -> Iterator[str]:
-    """Options for a usage line. Those that exclude each other share their brackets."""
+    """Yields the options for a usage line, with optional ones in brackets. Mutually exclusive options share
+    one pair of brackets."""
     optional: dict[object, list[str]] = {}
     for one in options:
         if one.required:

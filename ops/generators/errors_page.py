@@ -81,7 +81,7 @@ def public_errors() -> dict[str, type[QuorateError]]:
 
 
 def link(name: str) -> str:
-    """A link to the entry of an error. Other names are only code."""
+    """Returns a Markdown link to an error's entry, or plain inline code if ``name`` is not a public error."""
     return f"[`{name}`](#{slug(name)})" if name in public_errors() else f"`{name}`"
 
 
@@ -93,7 +93,7 @@ def prose(docstring: str) -> str:
 
 
 def retries() -> Iterator[str]:
-    """Each value of ``retry``, with its errors."""
+    """Yields a list item for each value of ``retry``, with the errors that have that value."""
     for value in class_of(Retry).fields:
         names = [name for name, kind in public_errors().items() if kind.retry is Retry[value.name]]
         yield f"**`{value.name}`**: {prose(value.doc)} {', '.join(map(link, names))}."
@@ -105,8 +105,9 @@ def status(kind: str) -> str:
 
 
 def entry(kind: type[QuorateError]) -> Iterator[str]:
-    """The paragraphs about one error."""
-    error = kind.__new__(kind, "", "", "", "")  # Constructors differ, but these `args` suit all of them.
+    """Yields the paragraphs about one error."""
+    # Skip __init__, whose parameters differ by class. These `args` suit all errors.
+    error = kind.__new__(kind, "", "", "", "")
     source, name = class_of(cast(type, kind)), kind.__name__
     properties = [one for one in source.methods if "property" in one.decorators and not is_private(one.doc)]
     members = [(one.name, one.doc) for one in source.attributes] + [(one.name, one.doc) for one in properties]

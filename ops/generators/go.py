@@ -32,7 +32,8 @@ _CURSORS: Final = {
     "Log.tail": "newLogCursor",
     "Log.consume": "newLogCursor",
 }
-"""Listings that continue on a new stream, each with the function in ``cursors.go`` that knows where."""
+"""Listings that can resume on a new stream, each with the function in ``cursors.go`` that tracks where to
+resume."""
 _OF_LEASE: Final = ("held", "until", "ticket")
 
 
@@ -92,7 +93,8 @@ class _Writer:
         self._dependencies: Final = Dependencies(schema)
         self._options: Final[dict[str, list[Field]]] = {}
         for message in schema.messages.values():
-            # Transact's last parameter is its steps, so its option is a second method, in calls.go.
+            # Transact's last parameter is its steps, so it cannot take options. calls.go has a second method
+            # for its option instead.
             if message.role in ("request", "target") and message.name != "ClientServiceTransactRequest":
                 for one in _optional(message.fields):
                     self._options.setdefault(_option(one), []).append(one)
@@ -162,7 +164,7 @@ class _Writer:
     # --- Messages, options and errors -----------------------------------------------------------------
 
     def messages(self) -> Iterator[str]:
-        """Each record's type, and the functions that read and write it."""
+        """Yields the Go type of each record, and the functions that decode and encode it."""
         for name, message in self._messages.items():
             if message.role == "session" or name in ("HeldTarget", "ClientServiceTransactRequest"):
                 stem = _local(re.sub(r"^\w+Service", "", name))
@@ -229,7 +231,7 @@ class _Writer:
         return _block(f"{head}(m field, {'to' if is_held else 'it'} *{kind})", lines)
 
     def options(self) -> Iterator[str]:
-        """A function for each optional argument, and a constant for each kind of error."""
+        """Yields a Go function for each optional argument, and a constant for each kind of error."""
         for name, fields in sorted(self._options.items()):
             kinds = {self._named(one.type) for one in fields}
             kind = "any" if len(kinds) > 1 or kinds & {"K", "V"} else kinds.pop()
@@ -248,7 +250,7 @@ class _Writer:
     # --- Services -------------------------------------------------------------------------------------
 
     def services(self) -> Iterator[str]:
-        """Each handle, with its methods and its steps."""
+        """Yields the Go code of each handle: its type, its methods and its transaction steps."""
         for service in self._services.values():
             name, variables = _public(service.name), self._variables(service.name, declared=True)
             if service.opener:

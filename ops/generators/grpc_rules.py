@@ -1,4 +1,5 @@
-"""The parts of the gRPC API that no signature gives: exceptions to the rules, and the session's messages."""
+"""The parts of the gRPC API that cannot be derived from Python signatures: exceptions to the rules, and the
+session's messages."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ LEFT_OUT: Final = {
     "KvLease.release": "it is `revoke`",
     "remaining": "the program judges that by its own clock",
 }
-"""Methods that the API lacks, and why."""
+"""Python methods that the gRPC API omits, each with the reason."""
 OF_CLIENT: Final = ("reach", "exists", "primitives", "namespaces", "delete_namespace", "transact", "locks")
 DROPPED: Final = frozenset(
     {
@@ -37,12 +38,14 @@ DROPPED: Final = frozenset(
         "__init__.reply_type",
     }
 )
-"""Arguments that only make sense in Python. Without ``default``, a missing result is absent."""
+"""Arguments that the gRPC API omits because they only make sense in Python. As there is no ``default``, a
+missing result is an absent field."""
 NOTES: Final = ("error",)
-"""Optional texts that only inform people, and so must never make a call fail. Clients repair and shorten
-them, and an older service may ignore them."""
+"""Optional text fields that are only for human readers, and so must never make a call fail. Clients fix their
+encoding and truncate them, and an older service may ignore them."""
 OF_MOVES: Final = ("secret", "generation", "claims", "has_more_claims", "wants_to_leave")
-"""Fields of pings that need no ``api_version``: `is_movable` says whether they counted."""
+"""Ping fields for moving a session to another node. They need no ``api_version``, because `is_movable` in the
+response says whether the service used them."""
 RESERVED: Final = frozenset(
     {
         "target",
@@ -93,7 +96,7 @@ RESERVED: Final = frozenset(
         "volatile",
     }
 )
-"""Names that no argument can have."""
+"""Names that no argument may have, because the API, Go or Java reserves them."""
 SPLITS: Final = frozenset(
     {
         "get_many",
@@ -108,7 +111,7 @@ SPLITS: Final = frozenset(
         "complete_many",
     }
 )
-"""Methods whose list may be divided, since they are not atomic anyway."""
+"""Methods whose list argument a client may split over several requests, since they are not atomic anyway."""
 
 COMPARES: Final = {
     "Map.compare_and_set": "get",
@@ -122,27 +125,30 @@ COMPARES: Final = {
     "Multimap.contains": "values",
     "Multimap.remove": "values",
 }
-"""Methods that look for a value, each with the method that reads the candidates. The service compares bytes,
-and only a client knows that other bytes are the same value of its type. So it looks for these itself."""
+"""Methods that compare stored values with a given value, each mapped to the method that reads the stored
+values. The service compares bytes, but different bytes can decode to the same value of the client's type. So
+the client also reads the stored values and compares them itself."""
 RELEASING: Final = frozenset({"release", "resign", "leave"})
-"""They end a grant, and report success even if an earlier attempt has ended it."""
+"""Methods that end a grant, and report success even if an earlier attempt has already ended it."""
 ENDING: Final = RELEASING | {"complete", "fail", "complete_many"}
-"""Methods after which the program no longer holds the grants that it gave them."""
+"""Methods after which the program no longer holds the grants that it passed to them."""
 SENT_ONCE: Final = ("Barrier.enter", "Round.leave")
-"""They take or end a grant, but other parties may have counted the first attempt."""
+"""Methods that take or end a grant, but that clients never resend, because the other parties may have counted
+the first attempt."""
 PROBE: Final = "reach"
-"""It only reads, and does not wait for a session that cannot be opened."""
+"""The connectivity check. It only reads, and does not wait if no session can be opened."""
 READING: Final = (PROBE, "exists", "position", "wait_for", "wait_for_change")
-"""They only read, although they take no ``read`` argument. So clients may send them again."""
+"""Methods that only read although they take no ``read`` argument, so clients may resend them."""
 LINEARIZABLE: Final = ("Map.check", "SortedMap.check", "Value.check")
-"""They are reads like ``get``, but offer no choice of the consistency level."""
+"""Methods that read like ``get``, but offer no choice of the consistency level."""
 REPEATABLE: Final = ("Latch.wait",)
-"""The cluster keeps them as it does calls that take something, but they change nothing. So clients may send
-them again, too."""
+"""Methods that wait in the cluster like calls that acquire something, but change nothing, so clients may
+resend them."""
 WAITING: Final = ("wait_for", "wait_for_change", "send_all")
-"""They take nothing, but wait for another call, which they must not hold back."""
+"""Methods that acquire nothing but wait for the effect of another call. Clients must not queue later calls
+behind them."""
 BY_BYTES: Final = ("Multimap",)
-"""Types that tell values apart by their bytes, as all types do with keys."""
+"""Primitive types that compare values by their encoded bytes, as all types compare keys."""
 
 VALUE_TYPES: Final = "[VMR]"
 """A pattern for the type variables of values. The API has one type for all values."""
@@ -166,7 +172,8 @@ NAMES: Final = {
     "AnyStep": "KvStep",
     "range": "IdRange",
 }
-"""Python's types, and those of the API. A `KvLease` may outlast the session, so it goes by its number."""
+"""Maps Python types to the gRPC API's types. A `KvLease` may outlive the session, so it is identified by its
+number."""
 RETYPED: Final = {
     "Member.id": "Key",
     "Reply.id": "Key",
@@ -190,7 +197,8 @@ RETYPED: Final = {
     "SortedMap.put_many.items": "Mapping[Key, Value]",
     "SortedMap.wait_for_change.revisions": "Mapping[Key, int]",
 }
-"""Fields, arguments and results whose annotations say too little, or more than the API needs."""
+"""Types to use for the fields, arguments and results whose Python annotations are too vague, or more general
+than the API needs."""
 UNIONS: Final = {
     "KvStep": {"put": "Put", "remove": "Remove", "get": "Get"},
     "KvStepResult": {"removed": "bool", "entry": "KvEntry", "page": "KvPage"},
@@ -221,7 +229,7 @@ EVENTS: Final = {
     "Value": ("", "Value"),
     "WorkQueue": ("int", "Value"),
 }
-"""The types of the keys and values of events, where they are not those of a map."""
+"""The (key type, value type) of each primitive's watch events, if they differ from a map's."""
 DOCS: Final = {
     "Client": "Calls that concern no single primitive.",
     "ReadLock": "The side of a read-write lock that many readers hold together.",
@@ -251,7 +259,7 @@ DOCS: Final = {
         "Returns false if the sender no longer waits."
     ),
 }
-"""Comments in place of docstrings that describe Python."""
+"""Comments for the gRPC API that replace Python-specific docstrings."""
 ERRORS: Final = {
     "InvalidArgument": "",
     "NotFound": "",
@@ -259,9 +267,11 @@ ERRORS: Final = {
     "Failed": "",
     "Unauthenticated": "PermissionDenied",
 }
-"""Kinds of errors for which Python has built-in exceptions, or none."""
+"""Errors that exist only in the gRPC API, each with its parent kind. Python uses built-in exceptions for
+them, or has no equivalent."""
 PYTHON_ERRORS: Final = ("ConditionFailed",)
-"""These have the kind of their base class, since existing programs compare with that."""
+"""Errors that the gRPC API reports under the kind of their base class, because existing programs test for
+that kind."""
 ERROR_DOCS: Final = {
     "InvalidArgument": "An argument, value or setting is wrong, as the text says. The call took no effect.",
     "NotFound": "The element, entry or node that the call needs does not exist. The call took no effect.",
@@ -279,7 +289,7 @@ ERROR_DOCS: Final = {
         "has the stored bytes."
     ),
 }
-"""The descriptions of those, and of errors whose docstrings describe Python."""
+"""Descriptions of the errors in ``ERRORS``, and of errors whose docstrings are Python-specific."""
 
 SESSION: Final = Field("session", "str", doc="From SessionService.Open. Calls that hold nothing need none.")
 UNTIL: Final = "The program may rely on it until its own clock shows this time, in microseconds."
@@ -529,7 +539,7 @@ def is_read(schema: Schema, service: Service, method: Method) -> bool:
 
 
 def find_grant(schema: Schema, method: Method) -> Message | None:
-    """The type of the grants that a method returns."""
+    """Returns the message type of the grants that a method returns, or None if it returns none."""
     results = (schema.messages.get(one.type) for one in schema.messages[method.response].fields)
     return next((one for one in results if one is not None and one.role == "held"), None)
 
@@ -541,7 +551,7 @@ def uses_grants(schema: Schema, service: Service, method: Method) -> bool:
 
 
 def is_repeated(schema: Schema, service: Service, method: Method) -> bool:
-    """Whether clients send this write again if a takeover has left it without a result."""
+    """Whether clients resend this write if its session moved to another node before the result arrived."""
     if f"{service.name}.{method.name}" in SENT_ONCE:
         return False
     if uses_grants(schema, service, method):
@@ -554,14 +564,16 @@ class Comparison(NamedTuple):
 
     reader: Method
     within: int
-    """The list whose members have the next two fields; 0 if the request itself has them."""
+    """The field number of the list whose elements hold the key and the value; 0 if the request holds them
+    directly."""
     key: int
-    """0 if there is none. In the reader's request, the key follows the target."""
+    """The field number of the key; 0 if there is no key. In the reader's request, the key is the field after
+    the target."""
     value: int
 
 
 def comparison(schema: Schema, service: Service, method: Method) -> Comparison | None:
-    """None for other methods."""
+    """Returns the reader and the field numbers for a method in ``COMPARES``, or None for any other method."""
     reader = COMPARES.get(f"{service.name}.{method.name}")
     if reader is None:
         return None

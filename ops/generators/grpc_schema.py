@@ -22,7 +22,7 @@ from quorate.router.client.namespaces import Namespace
 from quorate.router.languages.schema import Field, Kind, Label, Message, Method, Schema, Service, camel, load
 
 Variables = dict[str, str]
-"""The types that names such as a type variable stand for in one class."""
+"""Maps names, such as type variables, to the types that they stand for in one class."""
 _ABOUT_PYTHON: Final = re.compile(
     r"async |await |\bblocks?\b(?!`)|entered|reentrant|closing|isinstance|`if |buffer_bytes|another default|"
     r"[Tt]asks may (use|share)|`work`|`campaign`|^Use it for `Causal|^In Python"
@@ -36,7 +36,7 @@ _WORDS: Final = (
     (r",?\s+(with|for)\s+`async for`|:\s+`async [^`]*`|;\s+see\s+`Watch`", ""),
     (r"TypeError or ValueError|TypeError|ValueError", "InvalidArgument"),
     ("KeyError|IndexError", "NotFound"),
-    # None is a null value, an infinite duration, an absent argument or field, or a missing result.
+    # Depending on its context, None becomes null, infinity, absent, or nothing.
     (r"([Vv]alues?(?:\s+is|\s+are)?|where|reply,)\s+None\b", r"\1 null"),
     (r"(never\s+with|dead\s+letter\s+if\s+that\s+is|from\s+now;)\s+None\b", r"\1 infinity"),
     (r"\bNone(?=:\s+only\s+`compact`)", "With infinity"),
@@ -55,7 +55,7 @@ _WORDS: Final = (
 
 
 def files() -> dict[Path, str]:
-    """Returns the text of each file that follows from the schema."""
+    """Returns the text of each file that is generated from the schema, by path."""
     schema = Reader().read()
     committed = load()
     specification.number(schema, committed)
@@ -64,11 +64,12 @@ def files() -> dict[Path, str]:
 
 
 def comment(text: str) -> str:
-    """A docstring without what concerns only Python. Each paragraph is one line."""
+    """Converts a docstring to a comment for the gRPC API by removing what is specific to Python. Each
+    paragraph becomes one line."""
     for pattern, word in _WORDS:
         text = re.sub(pattern, word, text)
     parts = [re.split(r"(?<=\.) ", " ".join(part.split())) for part in re.split(r"\n\n|\n(?=- )", text)]
-    # A paragraph that begins with Python is about it.
+    # Drop a whole paragraph if its first sentence is specific to Python.
     kept = [parts[0], *(part for part in parts[1:] if not _ABOUT_PYTHON.search(part[0]))]
     lines = (" ".join(one for one in part if not _ABOUT_PYTHON.search(one)) for part in kept)
     return "\n\n".join(filter(None, lines))
@@ -96,7 +97,8 @@ def _untyped(annotation: ast.expr) -> ast.expr:
 
 
 def _methods(kind: type) -> dict[str, model.Method]:
-    """The methods of a class, its own first. Of overloads, the last is the real one."""
+    """Returns the public methods of a class by name, its own before the inherited ones. For an overloaded
+    method, the last definition wins, which is the implementation."""
     found: dict[str, model.Method] = {}
     for base in lineage(kind):
         own = {one.name: one for one in base.methods}
@@ -109,7 +111,8 @@ def _parsed(text: str) -> ast.expr:
 
 
 class Reader:
-    """Follows what the methods of the client and of each type take and return."""
+    """Builds the schema by following the argument and return types of the methods of the client and of each
+    handle."""
 
     def __init__(self) -> None:
         self._classes: Final = model.exported() | {"Listing": Listing, "Namespace": Namespace}
@@ -117,7 +120,7 @@ class Reader:
         self._services: Final = [rules.SESSIONS]
 
     def read(self) -> Schema:
-        """The schema, without the numbers of its fields. Raises Unsupported."""
+        """Builds the schema, whose fields have no numbers yet. Raises Unsupported."""
         self._service(Client, "ClientTarget")
         for found in TYPES:
             kind = handle(found.name)
@@ -286,7 +289,8 @@ class Reader:
         for one in class_of(kind).fields:
             if one.annotation is not None:
                 field = self._field(kind.__name__, one.name, one.annotation, variables)
-                if one.value is not None and ast.literal_eval(one.value):  # Absent is not the same as zero.
+                # A non-zero default needs an optional field, to tell "absent" from zero.
+                if one.value is not None and ast.literal_eval(one.value):
                     field.label = "optional"
                 field.doc = rules.DOCS.get(f"{name}.{field.name}") or comment(one.doc)
                 message.fields.append(field)

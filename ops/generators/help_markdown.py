@@ -9,7 +9,7 @@ from typing import Final
 from quorate.ops.generators.page_text import WIDTH, from_reference
 
 _EXAMPLE: Final = "Example: "
-"""Begins a paragraph that is a command line."""
+"""The prefix of a help paragraph that is an example command line."""
 _LITERAL: Final = re.compile(
     r"""
       `[^`]+`
@@ -23,10 +23,11 @@ _LITERAL: Final = re.compile(
     """,
     re.VERBOSE,
 )
-"""Text that is typed as it stands: quoted words, options, dashes, and words with symbols, such as variables
-and URLs. Outside of code, Markdown would change some of it."""
+"""Matches text that must be shown literally: quoted words, options, dashes, and words with symbols, such as
+variables and URLs. Markdown would alter some of it unless it is marked as code."""
 _UNBROKEN: Final = re.compile(r"\[[^]]+\]\([^)]+\)|`[^`]+`| (?=(?:\d+[.)]|[-+#]) )")
-"""Spaces at which no line may end: in links, in code, and before a word that would begin a list."""
+"""Matches text in which a line must not break: links, inline code, and a space before a word that would begin
+a list."""
 
 
 def paragraphs(text: str) -> list[str]:

@@ -41,13 +41,14 @@ SCALARS: Final = {
     "position": ("String", "Codec.STR"),
     "held": ("Held", "Codec.HELD"),
 }
-"""The Java type of each, and its codec."""
+"""Maps each scalar type of the API to its Java type and its codec."""
 ADDED_LAST: Final = {"TaskInfo": '""'}
-"""Records whose last component came after their release, with its default."""
+"""Records that gained their last component after they were released, each with that component's default
+value."""
 UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
 RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
 NEIGHBOURS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
-"""Reads that return another key than the one that they are given."""
+"""Read methods that may return a different key from the one passed to them."""
 _TIMED_OUT: Final = "The time limit is over. The error says whether the call may have taken effect."
 _COMPUTE: Final = """\
 /**
@@ -135,7 +136,7 @@ public void serve(Function<V, V> handler) {
 }
 """,
 }
-"""Methods that take functions, which the API cannot carry."""
+"""Handwritten Java methods, by service. Most take a function as an argument, which gRPC cannot transmit."""
 
 
 def files(schema: Schema) -> dict[Path, str]:
@@ -157,7 +158,8 @@ def _name(name: str) -> str:
 
 
 def _find_request_kind(service: Service, method: Method) -> str:
-    """Returns the mark of the Python method. An inherited opener's service begins with its parent's name."""
+    """Returns the request kind with which the Python method is marked. If a service's opener is inherited,
+    its class is found by removing the parent's name from the front of the service's name."""
     kind = getattr(quorate, service.name, None) or getattr(
         quorate, service.name.removeprefix(service.parent), None
     )
@@ -190,10 +192,10 @@ class _Writer:
         self.errors: Final = schema.errors | {"TimedOut": "Cancelled"}
         self.error_docs: Final = schema.error_docs | {"TimedOut": _TIMED_OUT}
         self.options: Final[dict[str, set[str]]] = {}
-        """The types that each option has in the methods written so far."""
+        """Maps each option's name to the Java types that it has in the methods generated so far."""
 
     def classes(self) -> Iterator[tuple[str, str]]:
-        """The name and text of each."""
+        """Yields the name and source text of each Java class."""
         for name, service in self.services.items():
             yield self.class_name(name), self.service(service)
         for name, message in self.messages.items():
@@ -274,7 +276,7 @@ class _Writer:
         return f"/**\n{lines} */\n" if lines else ""
 
     def signature(self, fields: list[Field], doc: str, *more: str) -> tuple[str, list[str]]:
-        """The comment of a method, and its parameters before the options."""
+        """Returns a method's Javadoc, and its required parameters."""
         required = [one for one in fields if one.label != "optional"]
         optional = [one for one in fields if one.label == "optional"]
         self.add_options(optional)
@@ -287,7 +289,7 @@ class _Writer:
         return self.doc(doc, tags), parameters
 
     def add_options(self, optional: list[Field]) -> None:
-        """Notes the fields that need a factory in the class ``Option``."""
+        """Records the optional fields that need a factory method in the Java class ``Option``."""
         for one in optional:
             kind = "Object" if self.variables(one.type) else self.type(one.type)
             self.options.setdefault(_name(one.name), set()).add(UNBOXED.get(kind, kind))
@@ -321,7 +323,8 @@ class _Writer:
             state.append("private final Fields fields;")
             lease = _join(map(self.read, (held, until, ticket)))
             setup = [f"super(in.session, {lease});", "fields = in;", *setup]
-            members += [  # They decode late, so that a task with a bad value still reaches its worker.
+            # These getters decode lazily, so that a task with a bad value still reaches its worker.
+            members += [
                 self.doc(one.doc)
                 + _block(
                     f"public {self.field_type(one)} {_name(one.name)}()",
@@ -382,7 +385,7 @@ class _Writer:
         chain += [self.argument(one, method.splits) for one in fields]
         turn = READ if is_read else _find_request_kind(service, method)
         if method.name == "compare_and_set":
-            turn = WRITE  # `compares` takes that back for a value with several forms.
+            turn = WRITE  # `compares` overrides this for a value that has several encodings.
         if service.opener and method.kind in ("plain", "taking") and turn != ALONE:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
         if method.name in rules.WAITING:
@@ -414,7 +417,7 @@ class _Writer:
         return next(one.number for one in self.messages[message].fields if one.name == field)
 
     def result(self, method: Method) -> tuple[str, str]:
-        """Its type, and the expression that reads it."""
+        """Returns the Java type of a method's result, and the expression that decodes it."""
         field = next(iter(self.messages[method.response].fields), None)
         if field is None:
             return "Void", "null"
@@ -425,7 +428,8 @@ class _Writer:
         return self.field_type(field), self.read(field)
 
     def forms(self, service: Service, method: Method) -> tuple[str, str, str]:
-        """A method that blocks, one that returns a future, and one that returns a step."""
+        """Returns three Java variants of a method: one blocks, one returns a future, and one returns a
+        transaction step. Watches and listings have only the first."""
         fields = self.messages[method.request].fields[1:]
         doc, parameters = self.signature(fields, method.doc, "`timeout`")
         parameters.append("Option... options")
@@ -470,7 +474,8 @@ class _Writer:
         return doc + _block(f"public record {own}({components}\n)", *self.older(message), *factories)
 
     def older(self, message: Message) -> Iterator[str]:
-        """The constructor that a record had before it got its last component."""
+        """Yields the constructor that a record had before it gained its last component, if it is in
+        ``ADDED_LAST``."""
         if message.name in ADDED_LAST:
             *fields, added = message.fields
             parameters = _join(f"{self.field_type(one)} {_name(one.name)}" for one in fields)

@@ -38,7 +38,7 @@ SECTIONS: Final = {
     "stopped_machines": "State machines and replica comparisons",
     "namespaces_over_quota": "Quotas and backups",
 }
-"""The title of each section, by its first metric."""
+"""Maps the first metric of each section to the section's title."""
 CONDITIONS: Final = {
     "Queues": "The node that leads a queue's group reports it, so add up with `max without (instance)`. "
     "Celery's work queue `celery/queue/NAME` has the `queue` NAME, and the rest of its name in `prefix`. "
@@ -106,7 +106,8 @@ def described(family: Family[Any]) -> str:
 
 
 def of_etcd() -> Iterator[str]:
-    """The metrics under etcd's names. They have no declarations, so this scrapes a port without a node."""
+    """Yields a list item for each metric that is served under etcd's names. These metrics have no
+    declarations, so this function scrapes the probe handler with stubs in place of a node."""
     idle: Any = SimpleNamespace(headers=SimpleNamespace(member=0), leader=int, stored_bytes=int, changes=0)
     answer = Probes(idle, idle, idle, idle, idle, watches=int).page("/metrics")
     assert answer is not None

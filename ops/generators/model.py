@@ -1,6 +1,6 @@
 """The Python API as the generators see it: classes, with their fields, attributes and methods.
 
-The model comes from the sources. Objects at run time would not do: they lack the docstrings of attributes,
+The model comes from the sources. Run-time objects are not enough: they lack the docstrings of attributes,
 and compiled classes lose their annotations. Each module is parsed once, and types and defaults stay syntax
 trees, so no output depends on how the source is wrapped. Generators share the trees and must not change them.
 """
@@ -20,7 +20,7 @@ import quorate
 from quorate.primitives.public import home
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-"""The checkout."""
+"""The root directory of the repository."""
 REFERENCE: Final = ROOT / "docs" / "reference"
 
 
@@ -42,16 +42,17 @@ class Method(NamedTuple):
 
     name: str
     parameters: list[Parameter]
-    """The first one is ``self``."""
+    """The method's parameters, starting with ``self``."""
     returns: ast.expr
     decorators: list[str]
-    """Without the mark ``single_request``, which changes neither the signature nor the behaviour."""
+    """The method's decorators, except ``single_request``, which changes neither the signature nor the
+    behaviour."""
     doc: str
     node: ast.FunctionDef | ast.AsyncFunctionDef
 
     @property
     def is_async(self) -> bool:
-        """Whether it is declared with ``async def``."""
+        """Whether the method is declared with ``async def``."""
         return isinstance(self.node, ast.AsyncFunctionDef)
 
 
@@ -71,14 +72,16 @@ class Module(NamedTuple):
     name: str
     body: list[ast.stmt]
     imports: dict[str, tuple[str, str]]
-    """For each imported name: the module that it comes from, and its name there."""
+    """Maps each imported name to the module that it comes from, and its name in that module."""
 
     def origin(self, name: str) -> tuple[str, str]:
-        """Returns the module that has a name which this one uses, and the name that it has there."""
+        """Returns the module from which this module gets ``name``, and the name that it has in that
+        module."""
         return self.imports.get(name, (self.name, name))
 
     def resolve(self, name: str) -> Any:
-        """Returns the object of Quorate that a name means here, even if only type checkers import it."""
+        """Returns the Quorate object that ``name`` refers to in this module, even if it is imported only for
+        type checkers. Returns None for names from outside Quorate."""
         module, original = self.origin(name)
         return getattr(import_module(module), original, None) if module.startswith("quorate.") else None
 
@@ -92,7 +95,8 @@ class Class(NamedTuple):
     doc: str
     fields: list[Variable]
     attributes: list[Variable]
-    """The public attributes that ``__init__`` sets and documents. Their annotations lack ``Final``."""
+    """The public attributes that ``__init__`` sets and documents. ``Final`` is stripped from their
+    annotations."""
     methods: list[Method]
 
 

@@ -1,6 +1,7 @@
 """Writes the parts of each registered type that type checkers and editors need.
 
-These are its method on a client, with the options of the handle's ``__init__``, and its names in ``quorate``.
+Those parts are the type's method on a client, with the options of the handle's ``__init__``, and the type's
+names in ``quorate``.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ def files() -> dict[Path, str]:
 
 
 def opener(found: PrimitiveType) -> str:
-    """The method that returns a handle of the type."""
+    """Returns the source of the client method that opens a handle of this type, such as ``client.map()``."""
     given = constructor(handle(found.name)).parameters
     name = [one for one in given if one.kind == "positional"][-1]
     usual = "" if name.default is None else f" = {source(name.default)}"
@@ -87,7 +88,7 @@ def _check_names(found: PrimitiveType, part: ast.expr | None) -> None:
 
 
 def openers() -> str:
-    """The module with the methods of all registered types."""
+    """Returns the source of the module that has the opener methods of all registered types."""
     imports = sorted(
         f"    {import_line(found.module, [found.handle, *(set(_variables(found)) - {'V'})])}\n"
         for found in TYPES
@@ -96,7 +97,7 @@ def openers() -> str:
 
 
 def package() -> str:
-    """The module with all public names, in ruff's order: constants first."""
+    """Returns the source of the module that imports all public names, in ruff's order: constants first."""
     where = quorate._WHERE
     names = sorted(where, key=lambda name: (where[name], not name.isupper(), name))
     return f"{PACKAGE_HEAD}\n\n" + "".join(f"from {where[name]} import {name} as {name}\n" for name in names)

@@ -96,12 +96,12 @@ VALUES: Final = (
     ("observation", answers.NodeObservation, "`waiting` counts the waiting calls by group."),
     ("client", answers.SessionClient, ""),
 )
-"""The maps in the values of admin operations: name, type and notes."""
+"""The map types that admin operations return, each as (name, type, notes)."""
 POWERS: Final = {str(2**63 - 1): "2⁶³ - 1", str(2**63): "2⁶³", str(2**42): "2⁴²", str(2**32): "2³²"}
 
 
 def forms(operation: Operation) -> str:
-    """The lists of arguments that an operation takes."""
+    """Formats the argument lists that an operation accepts."""
     names = [argument.name for argument in operation.arguments]
     if not operation.each:
         return " or ".join(f"`[{', '.join(names[:count])}]`" for count in operation.counts)
@@ -111,7 +111,8 @@ def forms(operation: Operation) -> str:
 
 
 def levels(operation: Operation, of_type: int) -> str:
-    """The level that an operation needs, and that of its later arguments and flags."""
+    """Formats the feature level that an operation needs, and any higher level that its newer arguments or
+    flags need."""
     level = max(operation.level, of_type)
     if operation.later_level <= level:
         return str(level)
@@ -127,7 +128,7 @@ def levels(operation: Operation, of_type: int) -> str:
 
 
 def permitted(argument: Argument) -> str:
-    """The values that an argument may have."""
+    """Describes the values that an argument may have, with large numbers written as powers of two."""
     return re.sub(r"\d+", lambda number: POWERS.get(number[0], number[0]), argument.expected)
 
 
@@ -136,7 +137,7 @@ def row(*cells: str) -> str:
 
 
 def section(described: Operations) -> Iterator[str]:
-    """The lines about one type: its notes, its operations, and the ranges of their arguments."""
+    """Yields the lines about one type: its notes, its operations, and the ranges of their arguments."""
     if described.partitioned:
         yield "This type may be partitioned.\n"
     if described.doc:
@@ -160,7 +161,7 @@ def section(described: Operations) -> Iterator[str]:
 
 
 def admin_values() -> Iterator[str]:
-    """A list item for each of ``VALUES``, with the keys of its type."""
+    """Yields a list item for each entry of ``VALUES``, with the keys of its type."""
     for name, kind, notes in VALUES:
         keys = ", ".join(f"`{key}`" for key in kind.__annotations__)
         yield textwrap.fill(f"- *{name}*: {keys}. {notes}", 120, subsequent_indent="  ")

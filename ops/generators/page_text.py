@@ -13,14 +13,16 @@ from quorate.ops.generators.model import Unsupported
 T = TypeVar("T")
 WIDTH: Final = 120
 ROLE: Final = re.compile(r":\w+:`(~?)(?:[^`<]*<)?([^`>]+)>?`")
-"""A reference in a docstring. The groups are its ``~``, if it has one, and its target."""
+"""Matches a Sphinx cross-reference in a docstring. Group 1 is its optional ``~``, and group 2 is its
+target."""
 _CODE: Final = re.compile(r"(?<!`)``(?!`)")
 _FLAG: Final = re.compile(r"(`[^`]*`|\]\([^)]*\))|(?<![\w-])(--[a-z][a-z-]*)")
 
 
 def page(source: str, *parts: str) -> str:
-    """A page of these paragraphs. Links to other pages start at the root of the repository, so that the check
-    of links finds them in the sources."""
+    """Joins these paragraphs into a page, below a note that it is generated from ``source``. Write links to
+    other pages relative to the repository's root, so that the link checker can verify them in the source
+    files."""
     note = f"<!-- `make generated` writes this page from {source}. Do not edit. -->"
     return from_reference("\n\n".join([note, *filter(None, parts)])) + "\n"
 
@@ -36,7 +38,7 @@ def slug(title: str) -> str:
 
 
 def markdown(docstring: str) -> str:
-    """A docstring as Markdown, with references yet to be replaced."""
+    """Converts a docstring to Markdown. Cross-references are left for the caller to replace."""
     text = inspect.cleandoc(docstring).replace("<!-- runnable -->\n", "")
     return re.sub(r"::$", ":", _CODE.sub("`", text), flags=re.MULTILINE)
 
@@ -47,7 +49,7 @@ def flags_as_code(text: str) -> str:
 
 
 def paragraph(text: str, first: str = "") -> str:
-    """Wraps a text, and puts ``first`` before it."""
+    """Wraps a text into a paragraph that starts with ``first``. Later lines are indented to match."""
     return textwrap.fill(
         " ".join(text.split()),
         WIDTH,
@@ -59,7 +61,7 @@ def paragraph(text: str, first: str = "") -> str:
 
 
 def bullets(items: Iterable[str]) -> str:
-    """A list of the items that are not empty."""
+    """Formats the non-empty items as a Markdown list."""
     return "\n".join(paragraph(item, "- ") for item in items if item)
 
 
@@ -69,8 +71,8 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def in_sections(things: Mapping[str, T], starts: Mapping[str, str]) -> dict[str, list[T]]:
-    """Splits named things into sections, in their order. ``starts`` has the title of each section under the
-    name of its first thing, so a new thing joins the section in which it is declared."""
+    """Splits named items into sections, keeping their order. ``starts`` maps the name of each section's first
+    item to the section's title, so a new item joins the section in which it is declared."""
     if [name for name in things if name in starts] != [*starts] or next(iter(things)) not in starts:
         raise Unsupported(f"the sections should start at {', '.join(starts)}, in this order")
     sections: dict[str, list[T]] = {}

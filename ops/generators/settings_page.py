@@ -41,7 +41,7 @@ SECTIONS: Final = {
     "database": "PostgreSQL",
     "config": "Flags without a key",
 }
-"""The title of each section, by its first option."""
+"""Maps the first option of each section to the section's title."""
 GUIDES: Final = {
     "Identity and addresses": "See [Addresses](docs/run/configure.md#addresses).",
     "Bootstrap and membership": "See [Bootstrap a cluster](docs/run/configure.md#bootstrap-a-cluster).",
@@ -74,7 +74,7 @@ def link(option: Argument) -> str:
 
 
 def entry(option: Argument, help: str) -> Iterator[str]:
-    """The paragraphs about one setting. The last sentence of its help may state the default."""
+    """Yields the paragraphs about one setting. The last sentence of its help may state the default."""
     found = _DEFAULT.fullmatch(flags_as_code(help))
     assert found is not None
     key, declared = flag_of(option.field), DECLARED.get(option.field)
@@ -91,14 +91,15 @@ def entry(option: Argument, help: str) -> Iterator[str]:
 
 
 def read_in(path: str, variable: str) -> str:
-    """The name of a variable that has no Python constant. Raises Unsupported unless that file reads it."""
+    """Returns ``variable`` after checking that the file at ``path`` mentions it; otherwise raises
+    Unsupported. Use it for environment variables that have no Python constant."""
     if f'"{variable}"' not in (ROOT / path).read_text(encoding="utf-8"):
         raise Unsupported(f"{path} does not read {variable}")
     return variable
 
 
 def variables() -> Iterator[str]:
-    """The section about the environment."""
+    """Yields the paragraphs of the section about environment variables."""
     readers = {
         "Read by nodes": {
             database.VARIABLE: "The default of [`database`](#database)",

@@ -9,13 +9,13 @@ WIDTH: Final = 110
 
 
 def source(node: ast.expr) -> str:
-    """A syntax tree as source, with double quotes where that is possible."""
+    """Unparses a syntax tree, using double quotes where possible."""
     text = ast.unparse(node)
     return text if '"' in text else text.replace("'", '"')
 
 
 def import_line(module: str, names: list[str]) -> str:
-    """An import of names from a module, on several lines if it is long."""
+    """Formats a ``from … import`` statement, on several lines if it is too long for one."""
     ordered = sorted(names, key=lambda name: (not name.isupper() or len(name) == 1, name))
     line = f"from {module} import {', '.join(ordered)}"
     if len(line) > WIDTH:
@@ -24,7 +24,7 @@ def import_line(module: str, names: list[str]) -> str:
 
 
 def method(name: str, parameters: list[str], returned: str, text: str, body: str) -> str:
-    """A method with its docstring ``text`` and one statement."""
+    """Formats a method whose docstring is ``text`` and whose body is one statement."""
     head = _head(name, parameters, f"{returned}:")
     line = f"        {body}"
     if len(line) > WIDTH:
@@ -34,7 +34,7 @@ def method(name: str, parameters: list[str], returned: str, text: str, body: str
 
 
 def overload(name: str, parameters: list[str], returned: str) -> str:
-    """One of the signatures of a method."""
+    """Formats one ``@overload`` signature of a method."""
     return f"\n    @overload\n{_head(name, parameters, f'{returned}: ...')}"
 
 
@@ -54,7 +54,8 @@ def _split(arguments: str) -> list[str]:
 
 
 def filled(parts: list[str], indent: int) -> str:
-    """Parameters, as many in each line as fit. One that fits into no line is a call, and gets several."""
+    """Packs parameters or arguments into as few lines as fit. A part that is too long for any line must be a
+    call, whose own arguments are then wrapped."""
     for at, part in enumerate(parts):
         if indent + len(part) + 1 > WIDTH:
             start, _, rest = part.partition("(")

@@ -1,4 +1,5 @@
-"""Numbers the fields of the schema, and writes it for the service and as Protocol Buffers."""
+"""Numbers the fields of the schema, and writes the schema as JSON for the service and as a ``.proto``
+file."""
 
 from __future__ import annotations
 
@@ -106,7 +107,8 @@ def files(schema: Schema) -> dict[Path, str]:
 
 
 def commented(text: str, prefix: str, width: int = 110) -> str:
-    """Lines that begin with ``prefix``, with an empty one between paragraphs."""
+    """Wraps ``text`` into comment lines that begin with ``prefix``, with an empty comment line between
+    paragraphs."""
     paragraphs = (
         textwrap.fill(part, width, initial_indent=prefix, subsequent_indent=prefix, break_on_hyphens=False)
         for part in text.split("\n\n")
@@ -130,7 +132,7 @@ class Dependencies:
         self.received: Final = self.of(*(name for name, one in messages.items() if one.role == "response"))
 
     def of(self, *names: str) -> set[str]:
-        """Returns these types, and all that they use directly or indirectly."""
+        """Returns the named types, and all types that they use directly or indirectly."""
         found, added = set(names), set(names)
         while added:
             added = {part for name in added for part in self._parts.get(name, ())} - found

@@ -1,8 +1,8 @@
 """Writes ``docs/reference/status.generated.md`` from the types that ``quorate status`` prints.
 
-A type's docstring introduces its table, and the docstring below a key is its meaning. A type in the
-functional syntax has no place for those, so its docstring ends with a list item for each key. Docstrings may
-have Markdown links from the root of the repository.
+A type's docstring introduces its table, and the docstring below a key is its meaning. A ``TypedDict`` in the
+functional syntax has no place for key docstrings, so its docstring ends with a list item for each key.
+Docstrings may have Markdown links from the root of the repository.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ PARTS: Final = {
     "State of the answering node": ("quorate.router.wire.status", "NodeStatus"),
     "Comparison of replicas": ("quorate.router.wire.status", "Hashes"),
 }
-"""The types that declare the top-level keys, by their heading."""
+"""Maps each heading to the module and name of the type that declares its top-level keys."""
 _PLAIN: Final = {
     "bool": "boolean",
     "int": "integer",
@@ -57,11 +57,11 @@ class Field(NamedTuple):
     module: Module
     doc: str
     is_total: bool
-    """Whether its type requires all keys that are not ``NotRequired``."""
+    """Whether the key's ``TypedDict`` is total, so that the key is required unless it is ``NotRequired``."""
 
 
 class Record(NamedTuple):
-    """A ``TypedDict``."""
+    """A parsed ``TypedDict``: its docstring, its inherited keys and its own keys."""
 
     doc: str
     inherited: list[Field]
@@ -77,7 +77,7 @@ def files() -> dict[Path, str]:
 
 
 def read_record(user: Module, used_name: str) -> Record:
-    """Reads the type that a module uses by this name."""
+    """Reads the ``TypedDict`` that the module ``user`` refers to as ``used_name``."""
     home, name = user.origin(used_name)
     module = read_module(home)
     for node in module.body:
@@ -110,7 +110,8 @@ def is_total(keywords: list[ast.keyword]) -> bool:
 
 
 def section(doc: str, fields: list[Field], prefix: str) -> Iterator[str]:
-    """The table of an object, followed by those of the objects in it. ``prefix`` is the object's path."""
+    """Yields the description and table of a JSON object, followed by the tables of its nested objects.
+    ``prefix`` is the object's path."""
     for paragraph in doc.strip().split("\n\n"):
         if paragraph.startswith("- "):
             yield "\n".join(wrapped(markdown(item), "  ") for item in re.split(r"\n(?=- )", paragraph))
@@ -137,13 +138,13 @@ def markdown(text: str) -> str:
 
 
 def record_in(annotation: ast.expr) -> str | None:
-    """The name of the ``TypedDict`` in an annotation, if it has one."""
+    """Returns the name of the ``TypedDict`` in an annotation, or None if there is none."""
     names = (node.id for node in ast.walk(annotation) if isinstance(node, ast.Name))
     return next((name for name in names if name not in (*_PLAIN, "NotRequired", "list", "dict")), None)
 
 
 def json_type(annotation: ast.expr) -> str:
-    """An annotation in the terms of JSON."""
+    """Describes a type annotation in JSON terms, such as "array of strings"."""
     match annotation:
         case ast.Subscript(value=ast.Name(id="NotRequired"), slice=inner):
             return f"{json_type(inner)}, optional"

@@ -20,7 +20,8 @@ PLACES: Final = {
     "ops/deploy/helm/quorate-controller/Chart.yaml": _CHART,
     "router/languages/java/pom.xml": _MAVEN,
 }
-"""Files that are otherwise written by hand. The version follows the first group of each match."""
+"""Maps each handwritten file that names the version to a pattern. In each match, the version comes right
+after the first group."""
 
 
 def files() -> dict[Path, str]:

@@ -2,7 +2,7 @@
 
 APScheduler submits a job first and stores its next run afterwards. If a scheduler dies or freezes in between,
 the job runs twice, whatever lock it held. So this store reverses the order. ``get_due_jobs`` stores the next
-run by compare-and-set, which *claims* the present one, and returns only the jobs that it has claimed.
+run by compare-and-set, which *claims* the current run, and returns only the jobs that it has claimed.
 A scheduler that pauses or stops before it submits a claimed run *gives it back*: it undoes the claim.
 
 Each job is an entry of a map, with these fields:
@@ -46,35 +46,40 @@ from quorate.router.blocking.handles_generated import Client, Map
 T = TypeVar("T")
 
 FINISHED_S: Final = 3600.0
-"""For how long the map remembers the last run of a job that has finished."""
+"""How long the map remembers the last run of a job that has finished."""
 CLAIM_WAIT_S: Final = 0.1
-"""For how long a scheduler waits for its claims. A later answer wakes it again."""
+"""How long a scheduler waits for the answers to its claims. An answer that arrives later wakes the scheduler
+again."""
 OUTAGE_S: Final = 1.0
-"""Runs that the cluster has delayed for longer come all at once, so they may wait for their executor, too."""
+"""A longer delay than this counts as an outage. The delayed runs then become due all at once, so waiting for
+an executor is no misfire for them either."""
 RETRY: Final = timedelta(seconds=1)
 RELOAD: Final = timedelta(seconds=10)
-"""Between attempts to load a due job that this program could not load."""
+"""The time between attempts to load a due job that this program could not load."""
 JOB_BYTES_MAX: Final = VALUE_BYTES_MAX - 256
-"""Leaves room for the fields that a claim adds."""
+"""The largest pickled job. It leaves room in the map's value for the fields that a claim adds."""
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
 
 class _ClaimedJob(Job):
-    """A job that runs exactly the times that were claimed. The scheduler would work them out again, with a
-    later clock and another jitter, and could include a run that another scheduler claims."""
+    """A job that runs at exactly the claimed times. With a plain job, the scheduler would compute the run
+    times again, with a later clock and another jitter, and could include a run that another scheduler
+    claims."""
 
     __slots__ = ("is_submitted", "run_times", "taken")
     is_submitted: bool
     run_times: list[datetime]
     taken: threading.Lock
-    """Locked for good by the thread that submits the runs or gives them back, so that only one does."""
+    """Acquired, and never released, by the thread that either submits the runs or undoes their claim, so that
+    only one of the two happens."""
 
     def _get_run_times(self, now: datetime) -> list[datetime]:
         self.is_submitted = self.is_submitted or self.taken.acquire(blocking=False)
         return self.run_times if self.is_submitted else []
 
     def excuse(self, waited_s: float) -> None:
-        """Keeps the time spent on the cluster from causing a misfire. Only this copy of the job changes."""
+        """Extends the misfire grace time by ``waited_s``, so that waiting for the cluster causes no misfire.
+        Only this copy of the job changes."""
         job: Any = self
         if job.misfire_grace_time is not None:
             job.misfire_grace_time += waited_s
@@ -83,7 +88,8 @@ class _ClaimedJob(Job):
                 job.misfire_grace_time = None
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """A process pool gets a plain job. Importing Quorate there could use up the misfire grace time."""
+        """Pickles this job as a plain ``Job`` for a process pool, because importing Quorate in a pool process
+        could use up the misfire grace time."""
         return object.__new__, (Job,), self.__getstate__()
 
 
@@ -95,11 +101,12 @@ class _Claim:
     before: Event
     after: dict[str, Any]
     call: Future[Any]
-    """The compare-and-set; or, if the outcome of that is unknown, a read of the entry."""
+    """The compare-and-set that makes the claim or, if its outcome is unknown, a read of the job's entry."""
     waits_since: float
-    """The time from here until the scheduler gets the job is spent on claims, so it is no misfire."""
+    """When the job began to wait for its claim. The time from then until the scheduler gets the job does not
+    count toward a misfire."""
     ask_at: datetime | None = None
-    """When to read the entry, after a call that failed."""
+    """When to read the job's entry to learn the outcome of a failed call; None if no such read is due."""
     is_won: bool = False
 
 
@@ -113,8 +120,8 @@ class _Unloadable:
 
 
 def _timed(method: Callable[..., T]) -> Callable[..., T]:
-    """Notes how long a call takes. It holds a lock meanwhile that the scheduler's loop needs.
-    Repeats the call if the client is replaced."""
+    """Decorates a store method to record its slow calls, during which APScheduler holds a lock that the
+    scheduler's loop needs. Also repeats the call if the client is replaced."""
 
     @wraps(method)
     def call(store: JobStore, /, *arguments: Any, **options: Any) -> T:
@@ -139,12 +146,12 @@ class JobStore(BaseJobStore):
     A scheduler gives back the runs that it has claimed but not submitted when it pauses, shuts down or
     removes the store. ``pause()`` does not wait for that. ``shutdown()`` waits up to ``timeout``, and logs
     each run that it could not give back. A time at or before a job's last run does not run again, even if a
-    program adds the job anew. The store remembers a finished job for an hour.
+    program adds the job again. The store remembers a finished job for an hour.
 
     - ``url``: default: the environment variable ``QUORATE_URL``.
     - ``map``: the name of the map with the jobs.
     - ``timeout``: seconds after which calls such as ``add_job`` raise TimeoutError while the cluster is down.
-      The scheduler itself keeps running, and goes on when the cluster is back.
+      The scheduler itself keeps running, and resumes work when the cluster is back.
     - ``options``: arguments of ``quorate.blocking.connect``.
     """
 
@@ -168,21 +175,23 @@ class JobStore(BaseJobStore):
         self._mirror = Mirror(*self._shared.current(), self._wake)
         self._due_at: Final[dict[str, datetime]] = {}
         self._heap: list[tuple[datetime, str]] = []
-        """The items of ``_due_at``, and outdated ones."""
+        """A min-heap of the (time, job id) pairs in ``_due_at``. It may also hold outdated pairs."""
         self._claims: Final[dict[str, _Claim]] = {}
         self._returns: Final[dict[Future[None], _Claim]] = {}
-        """The claims that are being given back."""
+        """The claims that are being undone, each under a future that completes when the undo ends."""
         self._slow_calls: Final[deque[tuple[float, float]]] = deque(maxlen=100)
-        """When the last of them began and ended."""
+        """The start and end times of the most recent slow calls."""
         self._repeated: Final[dict[str, float]] = {}
-        """The ``waits_since`` of claims that took no effect, and are made again."""
+        """By job id, the ``waits_since`` of each claim that took no effect and will be retried."""
         self._backlogs: Final[dict[str, datetime]] = {}
-        """For jobs whose runs of an outage wait for a running instance: when that wait began."""
+        """By job id: when the runs that piled up during an outage began to wait for a running instance of the
+        job to finish."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
 
     @property
     def _jobs(self) -> Map:
-        """The map for the calls of programs. Claims use that of the mirror, whose revisions they have."""
+        """The map handle for calls from the program, such as ``add_job``. Claims use the mirror's handle
+        instead, because their revisions come from the mirror."""
         return self._shared.current()[1]
 
     # --- Calls of programs ----------------------------------------------------------------------------
@@ -241,7 +250,7 @@ class JobStore(BaseJobStore):
 
     @_timed
     def remove_all_jobs(self) -> None:
-        """Removes all jobs, also those that this program cannot load."""
+        """Removes all jobs, including those that this program cannot load."""
         self._jobs.clear(timeout=self._timeout)
 
     def _entry(self, job_id: str) -> Entry | None:
@@ -249,8 +258,9 @@ class JobStore(BaseJobStore):
         return None if entry is None or _is_finished(entry.value) else entry
 
     def _replace(self, job: Any, entry: Entry) -> bool:
-        """Stores a job in the place of an entry. The caller may have read the job, or worked out its next
-        run, just before another scheduler claimed that run."""
+        """Replaces ``entry`` with the job, and returns False if the entry has changed meanwhile. Skips a next
+        run that is already claimed: the caller may have read the job, or computed that run, just before
+        another scheduler claimed it."""
         stored, record = _fields(entry), self._record(job)
         last = stored.get("last")
         if last is not None and record["next"] is not None and record["next"] <= last:
@@ -286,7 +296,8 @@ class JobStore(BaseJobStore):
         return job
 
     def _leave(self, job_id: str, record: Any, error: Exception) -> None:
-        """Leaves a job alone for a while, or until it changes. Logs each error once."""
+        """Skips a job that cannot be loaded until ``RELOAD`` has passed or the job changes. Logs each
+        distinct error once."""
         previous = self._unloadable.get(job_id)
         self._unloadable[job_id] = _Unloadable(record, repr(error), datetime.now(UTC) + RELOAD)
         if previous is None or previous.error != repr(error):
@@ -296,11 +307,12 @@ class JobStore(BaseJobStore):
 
     @_timed
     def get_due_jobs(self, now: datetime) -> list[Any]:
-        """Claims the runs that are due, and returns the jobs of those that this scheduler has got."""
+        """Claims the runs that are due, and returns the jobs whose claims this scheduler has won."""
         began = time.time()
         for job in [claim.job for claim in self._claims.values() if claim.job.taken.locked()]:
             self._drop(job.id)
-            if not job.is_submitted:  # It was given back. If its claim took no effect, no event will come.
+            # Its claim was undone. If the claim never took effect, no watch event will reschedule it.
+            if not job.is_submitted:
                 self._schedule(job.id)
         self._read_changes()
         due_ids, calls = [], []
@@ -327,8 +339,8 @@ class JobStore(BaseJobStore):
         return [claim.job for claim in due]
 
     def get_next_run_time(self) -> datetime | None:
-        """Returns when the scheduler has to wake up. An error here would end the scheduler's thread, so it
-        does not call the cluster."""
+        """Returns when the scheduler has to wake up next. It does not call the cluster, because an error here
+        would end the scheduler's thread."""
         if self._scheduler is None:
             self._shared.call(lambda _: self._read_changes())
         times = [claim.ask_at for claim in self._claims.values() if claim.ask_at is not None]
@@ -366,23 +378,25 @@ class JobStore(BaseJobStore):
             self._give_back()
 
     def _wake(self, *_: object) -> None:
-        loop = getattr(self._scheduler, "_eventloop", None)  # It may close without a shutdown.
+        # The event loop may close without a scheduler shutdown.
+        loop = getattr(self._scheduler, "_eventloop", None)
         if self._scheduler is None:
             self._woken.set()
         elif self._scheduler.state == STATE_RUNNING and not (loop is not None and loop.is_closed()):
             self._scheduler.wakeup()
         else:
-            self._give_back()  # A shutdown first waits for the jobs that run, which may take hours.
+            self._give_back()  # Undo now: a shutdown first waits for running jobs, which may take hours.
 
     def _give_back(self) -> None:
-        """Begins to give back all runs that are claimed and not submitted. Any thread may call it, and it
-        does not wait. The scheduler's loop forgets these claims when it runs again."""
+        """Starts to undo the claims of all runs that are not submitted yet, without waiting. Any thread may
+        call it. The scheduler's loop forgets these claims when it next runs."""
         for claim in list(self._claims.values()):
             if claim.job.taken.acquire(blocking=False):
                 self._undo(claim, self._mirror.client, self._mirror.source)
 
     def _undo(self, claim: _Claim, client: Client, jobs: Map) -> None:
-        """Waits in the background for the answer to a claim. Restores the entry if it has that claim."""
+        """Undoes a claim in the background: waits for the claim's answer, then restores the job's previous
+        entry if the entry still holds that claim."""
         job_id = claim.job.id
         returned: Future[None] = Future()
         self._returns[returned] = claim
@@ -410,7 +424,7 @@ class JobStore(BaseJobStore):
 
     def _read_changes(self) -> None:
         client, jobs = self._shared.current()
-        if client is not self._mirror.client:  # The jobs have gone with their cluster.
+        if client is not self._mirror.client:  # The cluster was replaced, so all cached job state is stale.
             self._mirror.close()
             self._mirror = Mirror(client, jobs, self._wake)
             for table in (self._due_at, self._claims, self._repeated, self._backlogs, self._unloadable):
@@ -423,7 +437,8 @@ class JobStore(BaseJobStore):
             self._heap = sorted((at, job_id) for job_id, at in self._due_at.items())
 
     def _list(self) -> set[Any]:
-        """Reads all jobs. A caller that is no scheduler cannot be woken when a change arrives later."""
+        """Reads all jobs again, and returns the ids of those that changed. Used when the store has no
+        scheduler, because such a caller cannot be woken by a later change."""
         self._mirror.close()
         while True:
             self._woken.clear()
@@ -453,8 +468,8 @@ class JobStore(BaseJobStore):
         return self._heap[0] if self._heap else None
 
     def _claim(self, job_id: str, now: datetime, began: float) -> _Claim | None:
-        """Begins to claim the due runs of a job, in a round that ``began`` then. Returns None if this program
-        cannot run it now."""
+        """Starts to claim the due runs of a job. ``began`` is when the current ``get_due_jobs`` call started.
+        Returns None if this program cannot run the job now."""
         stored, waits_since = self._mirror.entries[job_id], self._repeated.pop(job_id, None)
         now, running = self._backlogs.pop(job_id, now), 0
         try:
@@ -471,7 +486,8 @@ class JobStore(BaseJobStore):
             return None
         waits_since = waits_since or began - self._delay_of(job)
         if began - waits_since > OUTAGE_S and not job.coalesce and running >= job.max_instances:
-            # The outage's first run has just begun. The scheduler would drop all others.
+            # After an outage, the first delayed run is still running. Submitting the others now would make
+            # the scheduler drop them.
             self._backlogs[job_id], self._repeated[job_id] = now, waits_since
             self._schedule(job_id)
             return None
@@ -480,7 +496,8 @@ class JobStore(BaseJobStore):
         return _Claim(job, stored, after, call, waits_since)
 
     def _delay_of(self, job: _ClaimedJob) -> float:
-        """For how long a job was due while its entry was on its way, or slow calls held the loop up."""
+        """Returns how long the job was overdue because its entry had not reached the mirror yet, or because
+        slow calls blocked the scheduler's loop."""
         record: Any = self._mirror.entries[job.id].value
         due = job.run_times[0].timestamp()
         on_its_way = self._mirror.arrivals[job.id] - max(due, record.get("written", 0), self._mirror.began_at)
@@ -488,7 +505,8 @@ class JobStore(BaseJobStore):
         return float(max(on_its_way, held_up))
 
     def _settle(self, job_id: str, claim: _Claim, now: datetime) -> None:
-        """Takes the answer to a claim, if there is one. Drops the claim if it is lost."""
+        """Processes the answer to a claim, if it has arrived. Marks the claim as won, or drops it if this
+        scheduler did not win it."""
         if claim.ask_at is not None and claim.ask_at <= now:
             claim.call, claim.ask_at = self._mirror.client.submit(self._mirror.source.entry, job_id), None
             claim.call.add_done_callback(self._wake)
@@ -509,12 +527,13 @@ class JobStore(BaseJobStore):
             claim.is_won = True
             return
         self._drop(job_id)
-        if isinstance(answer, Entry):  # The claim took no effect, so no event will come.
+        if isinstance(answer, Entry):  # The claim took no effect, so no watch event will reschedule the job.
             self._repeated[job_id] = claim.waits_since
             self._schedule(job_id)
 
     def _drop(self, job_id: str) -> None:
-        """Forgets a claim. The job is scheduled again by the change of its entry, which may have arrived."""
+        """Forgets a claim. The change of the job's entry normally reschedules the job; if that change has
+        already arrived, this method does so."""
         claim = self._claims.pop(job_id, None)
         if claim is not None and self._mirror.entries.get(job_id) is not claim.before:
             self._schedule(job_id)
@@ -528,7 +547,8 @@ class JobStore(BaseJobStore):
 
 
 def _fields(entry: Entry | Event | None) -> dict[str, Any]:
-    """Empty for a missing entry, and for a foreign value that another program has put into the map."""
+    """Returns the fields of a job's entry. Returns an empty dict if the entry is missing, or if another
+    program has stored something other than a dict there."""
     return entry.value if entry is not None and isinstance(entry.value, dict) else {}
 
 
@@ -541,5 +561,6 @@ def _ttl(record: dict[str, Any]) -> float | None:
 
 
 def _utc(at: Any) -> Any:
-    """Times in one zone compare by their wall clocks, which repeat an hour each year."""
+    """Converts a time to UTC, and leaves None as it is. Two times in the same zone compare by their wall
+    clocks, which repeat an hour when daylight saving time ends."""
     return None if at is None else at.astimezone(UTC)

@@ -1,4 +1,4 @@
-"""``quorate bench run``: starts systems one after the other, loads them, and saves the results."""
+"""``quorate bench run``: starts systems one after the other, puts load on them, and saves the results."""
 
 from __future__ import annotations
 
@@ -66,12 +66,12 @@ MOST: Final = {
     "nodes": 9,
     "processes": 256,
 }
-"""The limits of loaders and servers."""
+"""The largest value of each numeric option that the load generators and servers support."""
 _NODES: Final = 3
 _GROUPS: Final = (16,)
 _HISTOGRAMS: Final = "hdrh"
 _IN_MEMORY: Final = ("tmpfs", "ramfs")
-"""File systems."""
+"""File system types that keep their data in memory."""
 
 
 def _by_commas(words: Any) -> str:
@@ -163,7 +163,8 @@ def run(
     warm_up
         Duration of the same load before each measurement.
     repeats
-        How many times to repeat all measurements. The ratio of two systems gets an interval from 3 on.
+        How many times to repeat all measurements. With 3 or more, the ratio of two systems gets a confidence
+        interval.
     groups
         Number of data groups, for systems that have them. auto: one for each node.
     value_bytes
@@ -177,7 +178,7 @@ def run(
     read_share
         Share of reads in the workload mixed, like 0.95 or 95%.
     incompressible
-        Write random bytes in those workloads, instead of one repeated letter.
+        Write random bytes in the workloads that --distribution lists, instead of one repeated letter.
     leases
         Give each client of etcd a lease of 10 s to keep alive, as each client of Quorate does with its
         session.
@@ -278,7 +279,8 @@ def run(
             )
             wanted = with_options(wanted, options, default_callers=not callers and not clients)
         if running is not None:
-            # A search overloads the cluster on purpose, and prepares for each of its rates.
+            # The --max-p99 search overloads the cluster on purpose and prepares data for every rate, so its
+            # preparation is not rate-limited.
             running = replace(running, paces_preparation=max_p99 is None)
             _announce_preparation(running, wanted)
         systems: list[Subject] = [running] if running else _asked(subjects or USUAL, tls=tls)
@@ -394,8 +396,8 @@ def _asked(names: Sequence[str], *, tls: bool) -> list[Subject]:
 
 
 def _spreading(asked: Sequence[Subject], wanted: Sequence[Shape], *, are_named: bool) -> list[Subject]:
-    """Leaves out the systems that cannot have as many clients as a load needs, or lack one of its options.
-    Refuses those that the user named."""
+    """Returns the systems that support the loads' options and client counts. Other systems are skipped with a
+    notice, or raise UsageError if the user named them."""
     found = []
     for subject in asked:
         most = max((shape.clients for shape in wanted if shape.workload in subject.workloads), default=1)
@@ -445,7 +447,8 @@ def _command(**options: Any) -> str:
 
 
 def _plan(asked: Sequence[Subject], known: Run, wanted: Sequence[Shape], how: Plan) -> Plan:
-    """The plan for the installed systems; reports the others as missing."""
+    """Builds the plan for the installed systems, and prints a notice for each system that is not
+    installed."""
     missing = {subject.name: subject.missing for subject in known.subjects if subject.missing}
     for name, why in missing.items():
         notice(printable(f"{name} is left out: {why}"))
@@ -462,7 +465,7 @@ def _plan(asked: Sequence[Subject], known: Run, wanted: Sequence[Shape], how: Pl
 
 
 def _execute(plan: Plan, known: Run, path: Path, data: Path | None) -> None:
-    """Runs the plan. Results go into ``known`` and the file, even if it is interrupted."""
+    """Runs the plan. Results go into ``known`` and the file at ``path``, even if the run is interrupted."""
     subjects = ", ".join(subject.name for subject in plan.subjects)
     about = show_seconds(plan.total_s)
     notice(f"{'about ' if plan.rates > 1 else ''}{plan.count} measurements of {subjects}: about {about}")
@@ -485,7 +488,7 @@ class _Shown:
         self._progress: Final = progress
 
     def begins(self, what: str, left_s: float) -> None:
-        """A step begins that takes a while."""
+        """Shows that a slow step has begun, with the estimated time left."""
         self._progress.doing(f"{what}; about {show_seconds(max(left_s, 1.0))} left")
 
     def progressed(self, line: str) -> None:
@@ -507,6 +510,6 @@ def _ending() -> AbstractContextManager[None]:
 
 def _show(known: Run) -> None:
     if known.measurements or known.failed:
-        from quorate.bench.load.runs.summary import show_here  # needs the package for histograms
+        from quorate.bench.load.runs.summary import show_here  # Imported late: it needs hdrhistogram.
 
         show_here([known], (known.measurements or known.failed)[0].subject)

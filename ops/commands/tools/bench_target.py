@@ -1,4 +1,5 @@
-"""``quorate bench run --url``: turns the options into a running cluster, and cleans up after the run."""
+"""``quorate bench run --url``: connects to the running cluster that the options name, and cleans up after the
+run."""
 
 from __future__ import annotations
 
@@ -34,8 +35,9 @@ _ETCD_PORT: Final = 2379
 
 @contextmanager
 def reached(options: CommonOptions) -> Iterator[RunningCluster | None]:
-    """The cluster that ``--url`` or ``--context`` names; None without them. Load processes that start in the
-    block inherit its token, and no other. Raises Failure or QuorateError."""
+    """Yields the cluster that ``--url`` or ``--context`` names, or None if neither is given. Load processes
+    started inside the block inherit that cluster's token and no other token. Raises Failure or
+    QuorateError."""
     if not options.url and not options.context:
         with _environment({TOKEN: "", TOKEN_FILE: ""}):
             yield None
@@ -56,7 +58,8 @@ def reached(options: CommonOptions) -> Iterator[RunningCluster | None]:
     variables = {}
     if token is not None and Path(token.file).is_file():
         variables = {TOKEN: "", TOKEN_FILE: token.file}
-    elif token is not None:  # A pipe can be read only once.
+    # The token may have come from a pipe, which is readable only once, so pass its text.
+    elif token is not None:
         variables = {TOKEN: token.token_for(parse_url(url).addresses[0])}
     if credentials is not None:
         url = _with_files(url, "quorates", credentials.files)
@@ -80,7 +83,7 @@ def _etcd(options: CommonOptions) -> RunningCluster:
         files = Tls(options.tls_ca or named.ca, options.tls_cert or named.cert, options.tls_key or named.key)
         if files != Tls() or "https://" in options.address:
             url = _with_files(url, "https", files)
-            Credentials(files)  # Explains what is wrong with a file, which gRPC does not.
+            Credentials(files)  # Validates the files, because gRPC would not say what is wrong with them.
     return asyncio.run(running_etcd.examine(url))
 
 
@@ -96,7 +99,7 @@ def _with_files(url: str, scheme: str, files: Tls) -> str:
 
 @contextmanager
 def _environment(variables: Mapping[str, str]) -> Iterator[None]:
-    """Sets variables for a block. An empty value removes one."""
+    """Sets environment variables for the duration of a block. An empty value unsets the variable."""
 
     def assign(values: Mapping[str, str]) -> None:
         for name, value in values.items():
@@ -115,7 +118,8 @@ def _environment(variables: Mapping[str, str]) -> Iterator[None]:
 
 @contextmanager
 def cleaned(cluster: RunningCluster | None) -> Iterator[None]:
-    """Removes the run's names from a running cluster, however the block ends. Raises Failure if some stay."""
+    """Deletes the primitives or keys that the run wrote to a running cluster, however the block ends. Raises
+    Failure if some remain."""
     if cluster is None:
         yield
         return
@@ -124,7 +128,7 @@ def cleaned(cluster: RunningCluster | None) -> Iterator[None]:
     try:
         yield
     finally:
-        # The removal has a timeout, so a second Ctrl-C need not abandon it.
+        # Ignore a second Ctrl-C: the removal has its own timeout, so it cannot hang.
         with (
             handled(lambda *_: notice(f"removing the {names}"), signal.SIGINT, signal.SIGTERM),
             handled(lambda *_: None, signal.SIGHUP),

@@ -1,4 +1,4 @@
-"""``quorate check perf`` checks a host or a database, ``check data`` the data of a stopped node.
+"""``quorate check perf`` checks a host or a database, and ``check data`` checks the data of a stopped node.
 
 ## check perf
 
@@ -36,10 +36,10 @@ database is read-only or unreachable, or refuses the role.
 | lossless failover | not justified, or unknown | never | a promoted replica may lack commits |
 
 - The check commits up to 45 MiB to a schema named `quorate_check_` plus a random suffix. It drops the schema,
-  even after Ctrl-C, or else prints the statement that does.
-- Commits are not measured, which is weak, if the role may not create a schema, or if the database publishes
-  all tables: a scratch table would stop its subscribers. A failed commit is unfit, and so is a role that can
-  use no schema.
+  even after Ctrl-C, or else prints the SQL statement that drops it.
+- Commits are not measured, and count as weak, if the role may not create a schema, or if the database
+  publishes all tables: a scratch table would stop its subscribers. A failed commit is unfit, and so is a role
+  that can use no schema.
 - Quorate raises a `synchronous_commit` of `off` or `local` to `on` for its own commits. `remote_write`
   matters only with synchronous replicas.
 - `--database-failover lossless` is justified if every replica that can be promoted confirms every commit.
@@ -132,7 +132,7 @@ def _of_host(directory: Path, groups: int) -> Sequence[Finding]:
 def _of_database(url: str, takeover_s: float) -> Sequence[Finding]:
     with reported_as(UsageError, Failure):
         check_url(url)
-    from quorate.ops.nodes import database_trial  # loads the driver
+    from quorate.ops.nodes import database_trial  # Imported late: it loads the PostgreSQL driver.
 
     return database_fitness.judge(database_trial.measure(url, takeover_s), takeover_s)
 
@@ -160,7 +160,8 @@ def data(directory: DataDirectory, /, *, write: GlobalFormat = "table") -> int:
     write
         Output format.
     """
-    from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed  # loads the store
+    # Imported late: it loads the store.
+    from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
     from quorate.shards.storage.store.directory import DirectoryRefused
     from quorate.shards.storage.store.verifying import verify
 

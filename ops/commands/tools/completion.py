@@ -29,7 +29,7 @@ app: Final = App("completion", help="Complete commands, options and names in bas
 
 LIMIT: Final = "QUORATE_COMPLETION_TIMEOUT"
 _LIMIT_DEFAULT: Final = "1s"
-"""How long the cluster may take to list names, unless that variable says otherwise."""
+"""How long to wait for the cluster to list names, unless QUORATE_COMPLETION_TIMEOUT is set."""
 _NAMES_MAX: Final = 200
 
 BASH: Final = r"""# Completes quorate in bash. Put this into ~/.bashrc: source <(quorate completion bash)
@@ -155,12 +155,13 @@ async def next(*words: str, line: str | None = None, word: str = "") -> int:
 
 
 async def _names(offered: Offer, prefix: str) -> list[str]:
-    """The names that the cluster knows, or the user's contexts. An empty list if the cluster does not answer:
-    an error would spoil the line that the user types."""
+    """Returns the matching names from the cluster, or the names of the user's contexts. Returns an empty list
+    if the cluster does not answer, because an error message would garble the line that the user is typing."""
     given = offered.options.get
 
     def file(field: str) -> str | None:
-        """The shell has not expanded the line yet. Reading a pipe or the terminal would block it."""
+        """Returns the path in option ``field`` with ``~`` expanded, which the shell has not done yet. Returns
+        None unless it is a regular file, because reading a pipe or the terminal would block the shell."""
         path = os.path.expanduser(given(field, ""))
         return path if os.path.isfile(path) else None
 

@@ -16,8 +16,9 @@ from quorate.shards.runtime.process.tuning import GC_THRESHOLDS
 
 
 def _ignore_signals_of_the_program() -> None:
-    """Terminals, init programs and systemd send a program's signals to its children, too. The program may
-    only reload its settings then, and must keep its locks."""
+    """Ignores signals meant for the parent program. Terminals, init programs and systemd send a program's
+    signals to its children too. The parent may merely reload its settings on such a signal, so the proxy must
+    survive to keep its locks."""
     names = ("SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGPWR")
     named = {getattr(signal, name) for name in names if hasattr(signal, name)}
     for number in signal.valid_signals():
@@ -73,7 +74,7 @@ def proxy(
     """
     if child:
         _ignore_signals_of_the_program()
-    gc.set_threshold(*GC_THRESHOLDS)  # It shortens the imports, too.
+    gc.set_threshold(*GC_THRESHOLDS)  # Setting this before the imports also speeds them up.
     import trio
 
     from quorate.ops.cli.common import CommonOptions

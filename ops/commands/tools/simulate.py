@@ -47,7 +47,7 @@ FAILURES_MAX: Final = 10
 TAIL_SHOWN: Final = 40
 """Lines of the trace to print after a failure."""
 _FRAME: Final = re.compile(r" hears (n\d|on )")
-"""Lines of the trace for frames, which only ``--verbose`` prints."""
+"""Matches the trace lines that record a received network frame. Only ``--verbose`` prints them."""
 
 
 def _names(text: str) -> tuple[str, ...]:
@@ -132,7 +132,7 @@ def simulate(
     callers
         Number of concurrent callers for each client.
     names
-        Number of additional counters for each client, which holds a lock for every twentieth.
+        Number of additional counters for each client. The client also holds one lock per twenty counters.
     workloads
         The workloads that the callers run.
     faults
@@ -197,7 +197,8 @@ def simulate(
 
 
 def _setting(number: int, given: dict[str, Any]) -> Setting:
-    """The setting that the seed draws, with the given options."""
+    """Draws the simulation's setting from the seed, and overrides it with the command-line options in
+    ``given``."""
     drawn = Setting.draw(number, given.get("backend", RAFT))
     if drawn.backend == POSTGRES and "replicas" in given:
         raise UsageError("--replicas does not apply to --backend postgres; --nodes counts its processes")
@@ -234,7 +235,8 @@ def _one(
     sys.stdout.write(f"{outcome.violation}\n" if outcome.violation else "")
     if history is not None:
         _write(history, "".join(lines))
-    if outcome.violation is None and file.violation:  # A fix changes the trace, too.
+    # A fix also changes the trace, so skip the digest check.
+    if outcome.violation is None and file.violation:
         notice("the recorded failure no longer occurs")
     elif outcome.violation is None and file.digest and outcome.digest != file.digest:
         raise Failure(f"the trace is not {file.digest} as recorded: something outside the seed has changed")
@@ -270,7 +272,8 @@ def _first_line(outcome: Outcome) -> str:
 
 
 def _shrunk(outcome: Outcome) -> Outcome:
-    """The same failure with the fewest faults."""
+    """Returns an outcome that has the same failure with as few faults as possible, and prints those
+    faults."""
     failing = outcome
     with Progress("smaller plans tried") as progress:
 
@@ -326,7 +329,8 @@ def _write(path: Path, text: str) -> None:
 
 
 def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Format) -> int:
-    totals, setting_of = Totals(), partial(_setting, given=given)  # A lambda could not be sent to the jobs.
+    # Unlike a lambda, a partial can be pickled for the worker processes.
+    totals, setting_of = Totals(), partial(_setting, given=given)
     code = DONE
     with Progress("seeds", len(seeds)) as progress:
         try:
@@ -344,7 +348,8 @@ def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Fo
             code = code or INTERRUPTED
             progress.say(f"quorate: interrupted after {totals.seeds} of {len(seeds)} seeds")
         seconds = progress.seconds
-    # Trio starts only now: the simulated clients would take it for their event loop.
+    # Start trio only after the simulations, or the simulated clients would mistake it for their own event
+    # loop.
     rows = Rows(("what", "name", "count"), list(totals.rows(seconds)), code)
     return trio.run(write_result, write, rows)
 

@@ -28,7 +28,7 @@ from quorate.router.client.client import attach
 from quorate.router.wire.status import Node
 
 NODE_S: Final = 5.0
-"""A node that takes longer to answer is left out."""
+"""A node that takes longer than this to answer is left out of the archive."""
 _README: Final = """\
 nodes/NAME/status.json   the cluster and its groups, as the node sees them
 nodes/NAME/report.json   its settings, limits, disk space and counts
@@ -77,7 +77,8 @@ async def support_bundle(
 
 
 async def _ask(node: Node, common: CommonOptions, contents: dict[str, str], problems: dict[str, str]) -> None:
-    """Adds what a node tells about itself."""
+    """Adds a node's status, report and metrics to ``contents``, without user data. If that fails, records the
+    reason in ``problems``."""
     name = node["name"]
     problems[name] = f"no answer within {NODE_S:g} s"
     with trio.move_on_after(NODE_S):
@@ -89,16 +90,16 @@ async def _ask(node: Node, common: CommonOptions, contents: dict[str, str], prob
                 problems[name] = str(error)
                 return
         if status["node"] != node["node"] or report["name"] != name:
-            problems[name] = "another node answered"  # The client had lost this one.
+            problems[name] = "another node answered"  # The client failed over to another node.
             return
         for alarm in status.get("alarms", ()):
-            alarm.pop("machine", None)  # Its name is the user's.
+            alarm.pop("machine", None)  # A state machine's name is user data.
         for failed in status.get("failed_calls", ()):
             failed.pop("machine", None)
             failed.pop("namespace", None)
-        status.pop("without_user", None)  # Clients' addresses.
-        status.pop("unknown_names", None)  # The names in their certificates.
-        if status.get("database", {}).get("lost_writes"):  # The text has a client's name.
+        status.pop("without_user", None)  # Contains client addresses.
+        status.pop("unknown_names", None)  # Contains the names in client certificates.
+        if status.get("database", {}).get("lost_writes"):  # The original text names a client.
             status["database"]["lost_writes"] = "a client has seen more; see the log"
         metrics = report.pop("metrics", None)
         contents[f"nodes/{name}/status.json"] = _json(status)

@@ -1,4 +1,4 @@
-"""``quorate version``: what a bug report has to name.
+"""``quorate version``: prints the version details that a bug report needs.
 
 The output also has the versions of Python, the system and the main libraries, and the installation's
 directory. `python_build` is `unknown` if Python does not report how it was built. See
@@ -20,7 +20,7 @@ from quorate.primitives.wire import codec
 from quorate.shards.runtime.process.interpreter import optimization
 
 _PACKAGES: Final = ("trio", "anyio", "rocksdict", "cbor2", "msgspec")
-"""Packages whose behaviour changes Quorate's."""
+"""Dependencies whose versions can affect Quorate's behaviour."""
 
 
 def show_version(*, write: GlobalFormat = "table") -> None:

@@ -43,13 +43,15 @@ Meta = dict[str, Any]
 
 CALL_SECONDS: Final = 30.0
 FIRST_READ_SECONDS: Final = 1.0
-"""A wait with a shorter limit gives its first read this long, so that it finds a finished task."""
+"""The minimum timeout for the first read of a wait, so that even a very short wait finds a task that has
+already finished."""
 LOOK_SECONDS: Final = 5.0
-"""The same for ``get(timeout=0)``, which asks whether the task has finished."""
+"""The timeout for the first read of ``get(timeout=0)``, which only checks whether the task has finished."""
 SMALL_PAYLOAD: Final = 16_384
-"""A state up to this length is replaced in one round trip, by a command that carries the old and the new."""
+"""An encoded state up to this length is replaced in one round trip, by a compare-and-set that carries both
+the old and the new state."""
 WATCHES_MAX: Final = 4096
-"""A node serves this many watches for one connection."""
+"""The most watches that a node serves for one connection."""
 
 signals.task_received.connect(guard_chord_task)
 
@@ -64,7 +66,8 @@ class Options:
     """A prefix for all keys, as in Celery's other backends."""
     call_timeout: float | None = CALL_SECONDS
     """Seconds that a call such as ``result.state`` or ``forget()`` waits for the cluster. None: no limit.
-    Unless it is given, tasks wait without a limit, and other callers fail once the cluster is down."""
+    If the option is not set, calls from inside tasks wait without a limit, and other calls fail as soon as
+    the cluster is known to be down."""
     store_timeout: float | None = None
     """Seconds that a worker waits for the cluster to store a state or to count a task of a chord. By default
     there is no limit, because a worker that gives up loses the result."""
@@ -92,13 +95,13 @@ def read_options(settings: Mapping[str, Any]) -> Options:
 
 
 class _Thread(threading.local):
-    """The state that the calling thread stored last."""
+    """The task state that the calling thread stored most recently."""
 
     key: str | None = None
-    """The key of the task whose state it stored."""
+    """The key of the task whose state the thread stored."""
     state: str | None = None
     is_stored = False
-    """False if the key has kept an earlier success instead."""
+    """False if the state was not stored because the key already held a success."""
     payload: str | bytes | None = None
     """The encoded state, if it is small and may be replaced."""
 
@@ -108,12 +111,13 @@ class Backend(BaseKeyValueStoreBackend):
 
     A worker stores a result in one round trip. A call that waits watches the keys of its own tasks while it
     waits, so a program that only sends tasks never contacts the backend. Threads can share a backend, and a
-    forked process connects anew. ``result_backend_transport_options`` takes the fields of ``Options`` and the
-    arguments of ``quorate.blocking.connect``. Raises ImproperlyConfigured for an invalid URL or setting.
+    forked process opens its own connection. ``result_backend_transport_options`` takes the fields of
+    ``Options`` and the arguments of ``quorate.blocking.connect``. Raises ImproperlyConfigured for an invalid
+    URL or setting.
 
     A result above 64 MiB fails its task with EncodeError. ``on_message`` gets the state that a task has when
-    ``get`` begins, and later ones. In a large group, it sees only the first ``watches`` unfinished tasks.
-    Callbacks of ``then`` run when the result is awaited or read.
+    ``get`` begins, and each later state. In a large group, it sees only the first ``watches`` unfinished
+    tasks. Callbacks of ``then`` run when the result is awaited or read.
 
     In an outage, ``get`` waits until its ``timeout``, but at least a second, or five with ``timeout=0``. For
     a chain it first reads the earlier tasks, and so raises TimeoutError like ``result.state``.
@@ -174,7 +178,8 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Entries ----------------------------------------------------------------------------------------
 
     def _ask(self, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
-        """Calls a method of ``LargeMap`` for a program that waits for it."""
+        """Calls a method of ``LargeMap`` on behalf of a waiting caller, with the retries and timeout of
+        ``call_timeout``."""
         return self._large.call(
             lambda large: self._ask_through(large.client, method, large, *arguments, **options)
         )
@@ -182,7 +187,8 @@ class Backend(BaseKeyValueStoreBackend):
     def _ask_through(
         self, client: Client, method: Callable[..., Any], /, *arguments: Any, **options: Any
     ) -> Any:
-        """Makes a call of ``client`` for a program that waits for it."""
+        """Calls ``method``, which uses ``client``, and retries it until ``call_timeout`` expires. If that
+        option is not set, raises BackendDown early during an outage."""
         if not self._heeds_outages:
             return retrying(self._options.call_timeout, method, *arguments, **options)
         outage = outage_of(client, self._options.map)
@@ -219,7 +225,8 @@ class Backend(BaseKeyValueStoreBackend):
         """Copies a result that is about to be removed, if it belongs to a chord that is running."""
         try:
             meta = self.decode(payload)
-        except (ContentDisallowed, DecodeError) as error:  # A program may forget what it cannot read.
+        # forget() must also work for a result that this program cannot decode.
+        except (ContentDisallowed, DecodeError) as error:
             logger.warning("cannot tell whether a chord needs a result that is forgotten: %s", error)
             return
         match meta:
@@ -236,9 +243,11 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Storing states ---------------------------------------------------------------------------------
 
     def mark_as_done(self, *arguments: Any, **options: Any) -> None:
-        """Stores the result of a task that has returned. Its soft time limit no longer applies, but the pool
-        still signals that once, as during an outage."""
-        self._thread.state = None  # It may be of an earlier task with this id, if this one stores nothing.
+        """Stores the result of a task that has returned. Tries again if SoftTimeLimitExceeded interrupts
+        that, as can happen during an outage: the limit no longer applies, but the pool still signals it
+        once."""
+        # Clear a state left by an earlier task with this id, in case this task stores none.
+        self._thread.state = None
         try:
             super().mark_as_done(*arguments, **options)
         except SoftTimeLimitExceeded:
@@ -262,13 +271,13 @@ class Backend(BaseKeyValueStoreBackend):
         return result
 
     def _store(self, key: str, meta: Meta, ttl: float | None) -> None:
-        """Stores a state. If it is too large, raises EncodeError, which makes Celery fail the task. If the
-        state is a failure already, stores that error in the place of the task's."""
+        """Stores a task's state. If it is too large, raises EncodeError, which makes Celery fail the task. If
+        the oversized state is already a failure, stores the EncodeError in place of the task's own error."""
         state = meta["status"]
         try:
             self._put_unless_succeeded(key, self.encode(meta), state, ttl)
         except TooLarge as cause:
-            if meta.get("children"):  # The list of subtasks is not worth the result.
+            if meta.get("children"):  # Drop the list of subtasks rather than lose the result.
                 self._store(key, {**meta, "children": []}, ttl)
                 return
             error = EncodeError(
@@ -282,7 +291,8 @@ class Backend(BaseKeyValueStoreBackend):
             self._put_unless_succeeded(key, self.encode(short), state, ttl)
 
     def _put_unless_succeeded(self, key: str, payload: str | bytes, state: str, ttl: float | None) -> None:
-        """Keeps a task's first success, which a second run after a lost worker must not replace."""
+        """Stores a state unless the key already holds a success. A second run, after a lost worker, must not
+        replace the task's first success."""
         last, is_small = self._thread, len(payload) <= SMALL_PAYLOAD
         previous = last.payload if last.key == key and is_small else None
 
@@ -297,7 +307,8 @@ class Backend(BaseKeyValueStoreBackend):
     def _put(
         self, large: LargeMap, key: str, previous: str | bytes | None, value: str | bytes, ttl: float | None
     ) -> bool:
-        """Returns False if the key has a success. ``previous`` is what the key probably has."""
+        """Stores ``value`` unless the key holds a success, and returns whether it did. ``previous`` is the
+        value that the key probably holds, which saves a read."""
         call, entries = self._insist, large.map
         if previous is not None:
             is_stored = call(entries.compare_and_set, key, previous, value, ttl=ttl)
@@ -319,11 +330,12 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Waiting ----------------------------------------------------------------------------------------
 
     def add_pending_result(self, result: Any, weak: bool = False) -> Any:
-        """Does nothing. Celery calls it for each task of a group, even if no call will wait for the group."""
+        """Does nothing. Celery calls this for each task of a group, even if no call will wait for the
+        group."""
         return result
 
     def remove_pending_result(self, result: Any) -> Any:
-        """Does nothing: a watch ends with the call that waits."""
+        """Does nothing, because each watch ends with the call that waits on it."""
         return result
 
     def wait_for(self, task_id: str, timeout: float | None = None, **options: Any) -> Meta:
@@ -347,7 +359,8 @@ class Backend(BaseKeyValueStoreBackend):
 
     def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
         """Yields the members of a group as they finish: a task with its record, a nested group with its
-        members. Celery then calls ``get`` on those, without a timeout, so they have to be finished."""
+        members. Celery then calls ``get`` on those members without a timeout, so a nested group is yielded
+        only once all its tasks have finished."""
         members = list(result.results)
         missing = [0] * len(members)
         waiting: dict[str, list[tuple[int, Any]]] = {}
@@ -398,7 +411,8 @@ class Backend(BaseKeyValueStoreBackend):
                         if max_iterations and ticks >= max_iterations and keys.has_read:
                             return
                         if on_interval is not None:
-                            with suppress(BackendDown):  # It reads the parents of a chain's task.
+                            # The callback reads the parent tasks of a chain, which can fail in an outage.
+                            with suppress(BackendDown):
                                 on_interval()
                     for key, found in keys.changes(min(tick, deadline) - now):
                         payload = self._whole(large, key, found, None if timeout is None else first_limit)
@@ -420,8 +434,8 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Chords -----------------------------------------------------------------------------------------
 
     def apply_chord(self, header_result_args: tuple[str, Iterable[Any]], body: Any, **kwargs: Any) -> None:
-        """Stores a chord before its header is sent. This runs a header that is a generator to its end: its
-        tasks get other ids if Celery sends them first."""
+        """Stores a chord before its header is sent. If the header is a generator, this exhausts it, because
+        its tasks would get other ids if Celery sent them first."""
         group_id, results = header_result_args
         self._chords.call(Chords.begin, self.get_key_for_chord(group_id), shape_of(results))
 
@@ -450,8 +464,9 @@ class Backend(BaseKeyValueStoreBackend):
         self._count(request)
 
     def count_if_succeeded(self, request: Any, *, is_skipped: bool = True) -> None:
-        """Counts a task of a header whose success is stored, in case its process died before it could.
-        ``is_skipped``: Celery does not run the task even if that success belongs to another chord."""
+        """Counts a task of a chord's header whose success is already stored, in case its process died before
+        counting it. With ``is_skipped``, Celery will not run the task again, so it is counted even if that
+        success belongs to another chord."""
         if request.group:
             meta = self.get_task_meta(request.id)
             if meta["status"] == states.SUCCESS and (is_skipped or meta.get("group_id") == request.group):
@@ -498,7 +513,8 @@ class Backend(BaseKeyValueStoreBackend):
         return [value(part) for part in header]
 
     def _finished(self, ids: dict[str, str]) -> dict[str, Meta]:
-        """Takes ids by key. Returns the records of those tasks that have finished, by id."""
+        """Reads the tasks in ``ids``, which maps keys to task ids. Returns the records of the finished tasks,
+        by task id."""
         found = self._large.call(partial(self._insist, LargeMap.get_many), ids) if ids else {}
         try:
             metas = {ids[str(key)]: self.decode_result(payload) for key, payload in found.items()}
@@ -517,5 +533,5 @@ def _tasks_in(result: Any) -> Iterator[Any]:
 
 
 def _outcome(member: Any) -> tuple[str, Any]:
-    """A finished member in the form that ``ResultSet.join_native`` expects."""
+    """Returns a finished group member in the form that ``ResultSet.join_native`` expects."""
     return member.id, list(member.results) if isinstance(member, ResultSet) else member._cache

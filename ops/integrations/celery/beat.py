@@ -1,8 +1,9 @@
 """The scheduler for ``celery beat -S quorate``. Any number of beats may run, and one of them sends.
 
 A lock chooses the sender, but safety does not rest on it. A beat that gets the lock first puts the key
-``sender``, and then reads the last runs. It notes each run in a transaction that checks the revision of that
-key, and sends only afterwards. So a beat that was frozen cannot note a run, and no run is noted twice.
+``sender``, and then reads the last runs. It records each run in a transaction that checks the revision of
+that key, and sends only afterwards. So a beat that was frozen cannot record a run, and no run is recorded
+twice.
 """
 
 from __future__ import annotations
@@ -41,11 +42,11 @@ logger: Final = get_logger("celery.beat.quorate")
 
 CALL_TIMEOUT_S: Final = 30.0
 TICK_S: Final = 1.0
-"""The longest wait in a tick. Celery notices only between ticks that it has to stop."""
+"""The longest wait in a tick. It is short because Celery checks for a stop request only between ticks."""
 HISTORY_S: Final = 60.0
 KEPT_MISSED: Final = 1000
 STEPS: Final = 100
-"""For one transaction, which may have 128."""
+"""The most steps that beat puts into one transaction. The cluster allows 128."""
 
 
 class _Fenced(Exception):
@@ -54,12 +55,12 @@ class _Fenced(Exception):
 
 @dataclass
 class _Plan:
-    """An entry as the sender follows it."""
+    """The sending beat's state for one schedule entry."""
 
     source: Any
-    """The entry as it was configured. When that is replaced, so is the plan."""
+    """The entry as it was configured. If that entry is replaced, the plan is rebuilt."""
     entry: Any
-    """A copy with the last run."""
+    """A copy of the entry, updated with its last run."""
     check_at: float = 0.0
     """When to ask the entry whether it is due, on the monotonic clock."""
 
@@ -67,13 +68,14 @@ class _Plan:
 class Scheduler(SendsOnce):
     """Sends the entries of ``beat_schedule`` and of the :class:`Timetable` while it holds beat's lock.
 
-    No run is sent twice. A run that beat noted but may not have sent is listed as missed, and logged. After
-    an outage beat sends each entry that is due once, and lists the earlier runs of the outage as missed.
+    No run is sent twice. A run that beat recorded but may not have sent is listed as missed, and logged.
+    After an outage beat sends each entry that is due once, and lists the earlier runs of the outage as
+    missed.
 
     Settings of the app:
 
-    - ``beat_quorate_url``: the cluster. Default: the broker or the result backend if it is one, else the
-      environment variable ``QUORATE_URL``.
+    - ``beat_quorate_url``: the cluster. Default: the broker or the result backend if it is a Quorate URL,
+      else the environment variable ``QUORATE_URL``.
     - ``beat_quorate_options``: arguments of ``quorate.blocking.connect``. Default: the transport options that
       belong to the URL. Another beat takes over ``session_timeout`` seconds after the sender died.
     - ``beat_quorate_name``: default ``celery beat``. Apps that share a namespace need different names.
@@ -91,7 +93,7 @@ class Scheduler(SendsOnce):
         self._plans: Final[dict[str, _Plan]] = {}
         self._last_runs: dict[str, LastRun] = {}
         self._unconfirmed: str | None = None
-        """A run that was sent, and whose note is still to be removed."""
+        """The key of a run that was sent, but whose "sending" record has not been removed yet."""
         self._error: Exception | None = None
         self._is_ticking = False
         super().__init__(app, *args, **kwargs)
@@ -117,7 +119,8 @@ class Scheduler(SendsOnce):
         self.install_default_entries(self.data)
 
     def tick(self, *_: Any, **__: Any) -> float:
-        """Sends what is due. It waits by itself, so that a change or the lock can end the wait."""
+        """Sends the runs that are due. It waits here instead of returning a delay, so that a schedule change
+        or a lock grant can end the wait early."""
         self._is_ticking = True
         try:
             self._woken.clear()
@@ -127,7 +130,7 @@ class Scheduler(SendsOnce):
         return 0
 
     def close(self) -> None:
-        """Hands over to the next beat."""
+        """Releases the lock, so that the next beat can take over."""
         if self._is_ticking:
             return  # Celery's signal handler has interrupted a tick. Celery closes again after the tick.
         try:
@@ -140,7 +143,8 @@ class Scheduler(SendsOnce):
         super().close()
 
     def _work(self) -> float:
-        """Returns the seconds until there is more to do."""
+        """Acquires the lock if needed, and sends the runs that are due. Returns the seconds until there is
+        more to do."""
         if is_replaced(self._stored.client):
             self._start_over()
         try:
@@ -160,8 +164,8 @@ class Scheduler(SendsOnce):
         return TICK_S
 
     def _start_over(self) -> None:
-        """Goes on in the cluster that has replaced the previous one. That has no last runs, so each entry
-        counts from now, as after a start. Otherwise it would repeat its last run."""
+        """Continues in the cluster that has replaced the previous one. The new cluster has no record of last
+        runs, so each entry's schedule restarts from now; otherwise the entry would repeat its last run."""
         self._resign()
         self._disconnect()
         self._stored = self._timetable.stored
@@ -173,7 +177,8 @@ class Scheduler(SendsOnce):
     # --- Being the sender -----------------------------------------------------------------------------
 
     def _take_over(self) -> bool:
-        """Asks for the lock. Once it is granted, fences the other beats and reads where they stopped."""
+        """Requests the lock, and returns whether it is granted. Once it is, fences the other beats and reads
+        where they stopped."""
         if self._asking is None:
             logger.info("beat: waits for the lock %r", self._stored.lock.name)
             self._asking = self._stored.client.submit(self._stored.lock.acquire)
@@ -192,11 +197,12 @@ class Scheduler(SendsOnce):
         return True
 
     def _resign(self) -> None:
-        """Gives up the lock, and all that it has read. Does not wait for the cluster."""
+        """Gives up the lock, and discards the cached entries and plans. Does not wait for the cluster."""
         if self._asking is not None and not self._asking.cancel() and self._asking.exception() is None:
             self._grant = self._asking.result()
         if self._grant is not None and not self._grant.lost:
-            with suppress(ClientClosed):  # The end of its session has released the lock.
+            # If the client is closed, the end of its session has released the lock.
+            with suppress(ClientClosed):
                 self._stored.client.submit(self._grant.release)
         self._asking = self._grant = None
         self._mirror.close()
@@ -207,7 +213,7 @@ class Scheduler(SendsOnce):
             raise _Fenced
 
     def _write(self, *steps: Put | Remove) -> None:
-        """Changes the key space, unless another beat has taken over."""
+        """Applies the steps to the key space. Raises _Fenced instead if another beat has taken over."""
         fence = Check(SENDER, revision=self._fence)
         if not self._stored.runs.transact([fence], steps, timeout=CALL_TIMEOUT_S):
             raise _Fenced
@@ -218,7 +224,8 @@ class Scheduler(SendsOnce):
         for name in self._mirror.update():
             is_known = self._added.pop(name, None) is not None
             if is_known and self._stored.runs.get(LAST + name, timeout=CALL_TIMEOUT_S) is None:
-                self._last_runs.pop(name, None)  # It was removed, and may be back within the same tick.
+                # The entry was removed, though it may have been added again within this tick.
+                self._last_runs.pop(name, None)
             if (stored := self._mirror.entries.get(name)) is None:
                 continue
             try:
@@ -237,9 +244,9 @@ class Scheduler(SendsOnce):
                 _report_invalid(name, error)
 
     def _plan(self) -> None:
-        """Makes the plans match the entries. It notes when it first sees an entry, because an interval must
-        not begin again with each new sender. It forgets the last run of an entry that is gone, so that the
-        entry waits for its time if it returns."""
+        """Updates the plans to match the entries. Records when an entry is first seen, because its interval
+        must not restart with each new sender. Forgets the last run of a removed entry, so that it waits a
+        full interval if it is added again."""
         sources = {**self.data, **self._added}
         for name in self._plans.keys() - sources.keys():
             del self._plans[name]
@@ -280,7 +287,7 @@ class Scheduler(SendsOnce):
     # --- Runs -----------------------------------------------------------------------------------------
 
     def _run(self, name: str, plan: _Plan) -> None:
-        """Notes a run, sends it, and removes the note."""
+        """Records a run as being sent, sends it, and then removes that record."""
         producer = self._connect()
         self._check_lock()
         entry, before = plan.entry, self._last_runs[name]
@@ -306,19 +313,20 @@ class Scheduler(SendsOnce):
             self._trim_missed()
 
     def _send(self, entry: Any, note: MissedRun, producer: Any) -> str | None:
-        """Sends a run, and returns the error if that fails."""
+        """Sends a run. Returns the error's text if that fails, otherwise None."""
         self._error = None
         try:
             headers = {**(entry.options.get("headers") or {}), "beat_run": note.number}
             options = {**entry.options, "task_id": note.task_id, "headers": headers}
-            self.apply_entry(changed(entry, options=options), producer=producer)  # Monitoring tools patch it.
+            # Monitoring tools patch apply_entry.
+            self.apply_entry(changed(entry, options=options), producer=producer)
         except Exception as error:
             logger.exception("beat: cannot send run %d of %r", note.number, entry.name)
             self._error = error
         return None if self._error is None else str(self._error)[:500]
 
     def apply_async(self, *args: Any, **kwargs: Any) -> Any:
-        """Sends an entry, and notes the error, which ``apply_entry`` only logs."""
+        """Sends an entry, and saves any error for the caller, because ``apply_entry`` only logs it."""
         try:
             return super().apply_async(*args, **kwargs)
         except Exception as error:
@@ -326,14 +334,15 @@ class Scheduler(SendsOnce):
             raise
 
     def _confirm(self, timeout: float) -> None:
-        """Removes the note of the run that was sent. This needs no fence: a beat that took over meanwhile has
-        listed the run as missed, and is corrected."""
+        """Removes the "sending" record of the run that was just sent. This needs no fence: if another beat
+        took over meanwhile and listed the run as missed, that wrong listing is removed too."""
         if (key := self._unconfirmed) is not None:
             self._stored.runs.transact([], [Remove(SENDING + key), Remove(MISSED + key)], timeout=timeout)
             self._unconfirmed = None
 
     def _miss(self, key: str, run: MissedRun) -> None:
-        """Lists a noted run as missed, unless its sender has confirmed it meanwhile."""
+        """Lists a run that was recorded as being sent as missed, unless its sender has confirmed it
+        meanwhile."""
         steps: list[Put | Remove] = [Remove(SENDING + key), Put(MISSED + key, asdict(run))]
         if self._stored.runs.transact([Check(SENDING + key, exists=True)], steps, timeout=CALL_TIMEOUT_S):
             logger.warning(
