@@ -1,6 +1,7 @@
 """Checks that Quorate is correct: simulators, faults on real processes, workloads and the checker.
 
-- ``workloads/``: the clients' scripts, which simulators and real clusters share; ``checker/``: judges them
+- ``workloads/``: the clients' scripts, which simulators and real clusters share; ``checker/``: checks their
+  histories
 - ``world/``: ``quorate simulate``; ``streams/``: whole nodes on trio, over simulated sockets
 - ``processes/``, ``postgres/``: faults on real nodes, and on a real PostgreSQL
 - ``cancellations/``, ``holding/``: cancelled calls, and groups that come and go, on a running cluster

@@ -1,4 +1,5 @@
-"""HdrHistograms of latencies in microseconds. Their package is imported late: planning does not need it."""
+"""HdrHistograms of latencies in microseconds. The ``hdrh`` package is imported lazily, because planning a run
+does not need it."""
 
 from __future__ import annotations
 
@@ -8,11 +9,12 @@ from typing import Any, Final
 
 LATENCY_US_MAX: Final = 3_600_000_000
 INTERVAL_DIGITS: Final = 2
-"""The precision for one second of a load. It keeps the results of long runs small."""
+"""The significant digits of the histogram for one second of a load. The low precision keeps the results of
+long runs small."""
 
 
 def histogram_of(seconds: Iterable[float], digits: int = 3) -> Any:
-    """A histogram of latencies, with that many significant digits."""
+    """Returns a histogram of the latencies, in microseconds, with ``digits`` significant digits."""
     from hdrh.histogram import HdrHistogram
 
     histogram = HdrHistogram(1, LATENCY_US_MAX, digits)
@@ -22,7 +24,8 @@ def histogram_of(seconds: Iterable[float], digits: int = 3) -> Any:
 
 
 def sum_of(encoded: Iterable[str | None], digits: int = 3) -> Any:
-    """The sum of encoded histograms, where None is an empty one. Raises ValueError if one is damaged."""
+    """Decodes histograms and returns their sum. None counts as an empty histogram. Raises ValueError if a
+    histogram cannot be decoded."""
     total = histogram_of((), digits)
     for text in filter(None, encoded):
         try:
@@ -33,8 +36,8 @@ def sum_of(encoded: Iterable[str | None], digits: int = 3) -> Any:
 
 
 def latency_fields(histogram: Any, *more: float) -> dict[str, Any]:
-    """A result's fields ``latencies``, ``p50_ms``, ``p99_ms``, and those of ``more`` percentiles. Empty for
-    an empty histogram."""
+    """Returns the result fields ``latencies``, ``p50_ms`` and ``p99_ms``, plus a field for each percentile in
+    ``more``. Returns an empty dict for an empty histogram."""
     if not histogram.get_total_count():
         return {}
     values = histogram.get_percentile_to_value_dict([50, 99, *more])

@@ -1,8 +1,8 @@
 """Idle watchers: clients that watch a key which never changes. It runs on trio and on asyncio.
 
-They have a process of their own, since the packets that they get would slow down a load in Python. That
-process is a load generator with ``--idle-watchers``. It prints ``watching`` when all watches are open, and
-runs until the harness kills it. It exits if a watch ends, or if its standard input does.
+They run in a separate process, since the packets that they receive would slow down a Python load generator.
+That process is a load generator with ``--idle-watchers``. It prints ``watching`` when all watches are open,
+and runs until the harness kills it. It exits if a watch ends, or if its standard input is closed.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ WATCHING: Final = "watching"
 
 
 async def keep_watching(watches: Iterable[AsyncIterable[object]]) -> NoReturn:
-    """Reports that the watches are open, and keeps them so. Raises LoadFailed or a watch's error, in a
-    group."""
+    """Prints that the watches are open, and consumes their events until standard input is closed. Raises
+    LoadFailed or a watch's error, in an exception group."""
     async with anyio.create_task_group() as tasks:
         for watch in watches:
             tasks.start_soon(_follow, watch)

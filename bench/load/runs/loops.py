@@ -1,4 +1,4 @@
-"""Callers that repeat their calls, in a closed loop or at a rate. It runs on trio and on asyncio."""
+"""Callers that repeat their calls, in a closed loop or at a fixed rate. It runs on trio and on asyncio."""
 
 from __future__ import annotations
 
@@ -27,13 +27,14 @@ Operation = Callable[[], Awaitable[object]]
 Failures = tuple[type[Exception], ...]
 """Errors that count as a failed call. Any other error ends the load."""
 GRACE_SECONDS: Final = 60.0
-"""For the last calls of a measurement to be answered."""
+"""How long to wait for the outstanding calls after a measurement ends."""
 SILENCE_SECONDS: Final = 10.0
-"""The last calls fail sooner if none of them ends for this long."""
+"""The outstanding calls are abandoned before ``GRACE_SECONDS`` if none of them completes for this long."""
 INTERRUPT_SECONDS: Final = 2.0
-"""For the last calls to be answered after an interrupt."""
+"""How long to wait for the outstanding calls after an interrupt."""
 BUSY_SHARE: Final = 0.9
-"""A load that runs or waits for a CPU for this share of the time is a bottleneck."""
+"""A load generator counts as the bottleneck if it uses or waits for a CPU for more than this share of the
+time."""
 BUSY: Final = (
     f"the load may be the bottleneck: its process used or awaited a CPU over {BUSY_SHARE:.0%} of the time;"
     " give it more CPUs, with --processes or on other hosts"
@@ -59,7 +60,7 @@ async def measure(
     measurement early. Raises LoadFailed."""
     shape, worker = arguments.shape, arguments.worker
     rate = None if shape.rate is None else shape.rate / shape.processes
-    # Workers take turns, or else their calls would arrive in bursts.
+    # Stagger the worker processes' schedules, or else their calls would arrive in bursts.
     delay = worker / shape.rate if worker and shape.rate else 0.0
     warm_up, measured = (Callers(operations, rate, failures) for _ in range(2))
     if worker is not None:
@@ -74,7 +75,8 @@ async def measure(
         begun()
         seen = await measured.run(arguments.seconds, _print_tick if worker is None else send_tick, delay)
         ended()
-        # This can take seconds, in which the clients must renew their sessions.
+        # Computing the results can take seconds, so it runs in a thread while the clients renew their
+        # sessions.
         return await anyio.to_thread.run_sync(seen.load)
 
 
@@ -87,14 +89,15 @@ async def drive(
 ) -> Seen:
     """Repeats each of the operations, with one caller for each, and waits for their last answers.
 
-    At a rate, a call begins when it is due, whether earlier ones were answered or not. Any idle caller makes
-    it. Its latency counts from when it was due, so it includes the wait for an idle caller.
+    At a fixed rate, a call begins when it is due, whether earlier ones were answered or not. Any idle caller
+    makes it. Its latency counts from when it was due, so it includes the wait for an idle caller.
     """
     return await Callers(operations, rate, failures).run(seconds)
 
 
 class Callers:
-    """One warm-up or measurement; see :func:`drive`. It ends even if calls are never answered."""
+    """Runs the callers of one warm-up or measurement, as :func:`drive` describes. The run ends even if calls
+    are never answered."""
 
     def __init__(self, operations: Sequence[Operation], rate: float | None, failures: Failures) -> None:
         self._operations: Final = operations
@@ -102,9 +105,9 @@ class Callers:
         self._failures: Final = failures
         self._due: Final = DueCalls(len(operations))
         self._pace = Pace(rate, 0.0, 0.0)
-        """Replaced when the clock starts."""
+        """The schedule of the calls. This placeholder is replaced when the run starts."""
         self._begun = 0
-        """The number of calls so far."""
+        """The number of calls started so far."""
         self._is_interrupted = False
         self.seen: Final = Seen()
 
@@ -118,8 +121,8 @@ class Callers:
         """Makes the calls, and calls ``report`` each second. The first call is due after ``delay``."""
         seen, due = self.seen, self._due
         async with anyio.create_task_group() as supervised:
-            # At a rate, callers start before the first call and exit after the last answer. A thousand tasks
-            # take tens of milliseconds for either, which would count as latency.
+            # At a fixed rate, callers start before the first call and exit after the last answer. Starting or
+            # ending a thousand tasks takes tens of milliseconds, which would otherwise count as latency.
             if self._rate is not None:
                 for operation in self._operations:
                     supervised.start_soon(self._call_when_due, operation)
@@ -170,7 +173,8 @@ class Callers:
             active = max(active, min(now, pace.end))
             grace = INTERRUPT_SECONDS if self._is_interrupted else GRACE_SECONDS
             if now >= min(pace.end + grace, active + SILENCE_SECONDS):
-                seen.seconds = active - began  # The wait in vain is no part of the measurement.
+                # Time spent waiting for answers that never came is not measured.
+                seen.seconds = active - began
                 scope.cancel()
                 return
 
@@ -210,7 +214,8 @@ class Callers:
 
 
 def _busy_seconds() -> float:
-    """How long this thread has run or waited for a CPU. Without those statistics, the process's CPU time."""
+    """Returns how long this thread has run or waited for a CPU. Falls back to the process's CPU time if the
+    kernel has no scheduler statistics."""
     try:
         running_ns, waiting_ns, _ = Path("/proc/thread-self/schedstat").read_text().split()
     except OSError:
@@ -233,8 +238,8 @@ class DueCalls:
         self._is_over = False
 
     async def schedule(self, pace: Pace, capacity: Callable[[], int], late: Callable[[float], None]) -> None:
-        """Runs until the last call was due. ``capacity``: how many calls can have begun by now. ``late`` gets
-        the seconds by which this has missed each call's time."""
+        """Queues each call when it is due, until the last one. ``capacity`` returns how many calls could have
+        begun by now. ``late`` is called with the seconds by which each call was queued late."""
         scheduled = 0
         with self.scheduling, closing(Alarm()) as alarm:
             while (due := pace.next(time.perf_counter())) is not None:
@@ -262,7 +267,8 @@ class DueCalls:
             event.set()
 
     async def take(self) -> float | None:
-        """When the next call was due. Waits until there is one; None after the last."""
+        """Waits for the next due call, and returns the time at which it was due. Returns None after the last
+        call."""
         while not self.waiting:
             if self._is_over:
                 return None
@@ -295,7 +301,8 @@ class Alarm:
         self._fd: Final = self._checked(made)
 
     def set(self, moment: float) -> bool:
-        """Sets it to a time of ``time.perf_counter``. Returns False if that has passed."""
+        """Sets the alarm to ``moment``, a ``time.perf_counter`` value. Returns False if that time has already
+        passed."""
         left_ns = round((moment - time.perf_counter()) * 1e9)
         if left_ns <= 0:  # The kernel would take 0 for "no alarm".
             return False
@@ -304,7 +311,7 @@ class Alarm:
         return True
 
     def clear(self) -> None:
-        """Makes it ready to be set again."""
+        """Consumes the alarm's expiry, so that it can be set again."""
         os.read(self._fd, 8)
 
     def fileno(self) -> int:

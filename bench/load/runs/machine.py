@@ -20,7 +20,8 @@ _PAGE: Final = b"x" * 4096
 
 
 def describe(directory: Path) -> MachineInfo:
-    """This host, with the disk of an existing directory. Writes to it for a moment. Raises OSError."""
+    """Describes this host, and the disk that holds the existing ``directory``. Briefly writes there to time
+    syncs. Raises OSError."""
     return MachineInfo(
         cpu=_cpu(),
         cores=len(os.sched_getaffinity(0)),
@@ -52,7 +53,7 @@ def _disk(directory: Path) -> str:
 
 
 def _sync_us(directory: Path) -> float:
-    """The median time of an append and its sync."""
+    """Returns the median time, in microseconds, of appending a page to a file and syncing it."""
     taken = []
     with TemporaryFile(dir=directory, buffering=0) as file:
         for _ in range(SYNCS):

@@ -1,4 +1,5 @@
-"""Sums up the repeats of each measurement: medians, ranges and ratios of figures, and totals of failures."""
+"""Summarizes the repeats of each measurement: medians, ranges and ratios of metrics (here called figures),
+and totals of failures."""
 
 from __future__ import annotations
 
@@ -15,13 +16,13 @@ from quorate.bench.load.runs.results import Failed, Load, Measurement, Run, Shap
 
 
 class Figure(NamedTuple):
-    """A kind of figure."""
+    """A metric of a measurement, such as throughput or p99 latency."""
 
     name: str
-    """Including the unit."""
+    """The metric's display name, including its unit."""
     more_is_better: bool
     of: Callable[[Measurement], float | None]
-    """None if it was not measured."""
+    """Extracts the metric from a measurement. Returns None if it was not measured."""
 
 
 def _per_operation(one: Measurement, amount: float | None) -> float | None:
@@ -66,15 +67,16 @@ SYNCS: Final = Figure("syncs/op", False, _syncs)
 FAILED: Final = Figure("failed %", False, _failed)
 
 FIGURES: Final = (THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED)
-"""Figures of every workload. Some loads report others in addition."""
+"""The metrics that every workload has. Some loads report others in addition."""
 LATE: Final = "load's own delay, p99 ms"
-"""It says nothing of the system, so it is not judged."""
+"""The name of the metric for how late the load generator starts calls. It says nothing about the measured
+system, so it gets no verdict."""
 BETTER: Final = "better"
 WORSE: Final = "worse"
 FAILED_REPEATS: Final = "failed repeats %"
 LOCKS_LOST: Final = "locks_lost"
 FAILURE_FIGURES: Final = (FAILED_REPEATS, FAILED.name, LOCKS_LOST)
-"""Names of the figures for which a single bad repeat matters, so that a median would mislead."""
+"""The names of the metrics for which a single bad repeat matters, so that a median would mislead."""
 _ENDINGS: Final = {
     "_per_s": True,
     "_s": False,
@@ -85,7 +87,8 @@ _ENDINGS: Final = {
     "_cores": False,
     "_lost": False,
 }
-"""Endings of the names of additional figures, and whether more is better. Other figures are not judged."""
+"""For each name suffix of an additional metric, whether more is better. Metrics with other suffixes get no
+verdict."""
 _HEADLINES: Final = {
     "recovery": "gap_s",
     "election": P50.name,
@@ -97,10 +100,10 @@ _HEADLINES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """A figure in all repeats."""
+    """The values of one metric across all repeats."""
 
     values: tuple[float, ...]
-    """In ascending order, at least one."""
+    """The values in ascending order. There is at least one."""
 
     @property
     def median(self) -> float:
@@ -131,7 +134,7 @@ class Medians:
     shape: Shape
     measurements: tuple[Measurement, ...]
     figures: Mapping[str, Spread]
-    """By name."""
+    """The values of each metric across the repeats, by the metric's name."""
 
     def median(self, figure: Figure) -> float | None:
         """The median of a figure, if it was measured."""
@@ -163,7 +166,7 @@ def _figures_of(one: Measurement) -> dict[str, float]:
 
 
 def more_is_better(name: str) -> bool | None:
-    """Whether more of a figure is better; None if the figure is not judged."""
+    """Whether a higher value of the named metric is better. None if the metric gets no verdict."""
     known = next((figure for figure in FIGURES if figure.name == name), None)
     if known is not None:
         return known.more_is_better
@@ -171,15 +174,16 @@ def more_is_better(name: str) -> bool | None:
 
 
 def headline(shape: Shape) -> str:
-    """The name of the figure by which systems are compared first."""
+    """Returns the name of the main metric by which systems are compared under this load."""
     if shape.rate is not None:
-        # Every system that can keep up has the same throughput. A fan-out has too few puts for a steady p99.
+        # At a fixed rate, every system that keeps up has the same throughput, so compare latency. A fan-out
+        # has too few puts for a stable p99.
         return P50.name if shape.workload == "fanout" else P99.name
     return _HEADLINES.get(shape.workload, THROUGHPUT.name)
 
 
 def turn_by_turn(system: Medians, base: Medians, figure: str) -> Ratio | None:
-    """A system's figure divided by that of the base, in the repeats of one run that both have."""
+    """Returns the ratio of a system's metric to the base's, pairing the repeats of one run that both have."""
     above, below = (
         {one.repeat: _figures_of(one).get(figure) for one in side.measurements} for side in (system, base)
     )
@@ -188,7 +192,7 @@ def turn_by_turn(system: Medians, base: Medians, figure: str) -> Ratio | None:
 
 
 def with_ratios(run: Run) -> Run:
-    """A run with the ratios of its other systems to the first one."""
+    """Returns a copy of the run that includes the ratios of each other system to the first one."""
     loads = group(run.measurements)
     bases = {load.shape: load for load in loads if load.subject == loads[0].subject}
     ratios = [
@@ -210,7 +214,7 @@ def with_ratios(run: Run) -> Run:
 
 
 def verdict_on(figure: str, ratio: Ratio) -> str:
-    """What a ratio proves of the system that is divided by the other."""
+    """Returns the verdict that ``ratio`` supports for the system in its numerator."""
     if not ratio.is_clear:
         return "too few repeats" if ratio.interval is None else "no clear difference"
     return BETTER if (ratio.times > 1) is more_is_better(figure) else WORSE
@@ -223,13 +227,14 @@ class Failures:
     subject: str
     shape: Shape
     noun: str
-    """``failed repeat``, ``failed call`` or ``lost lock``."""
+    """The kind of failure: ``failed repeat``, ``failed call`` or ``lost lock``."""
     reason: str
     by_repeat: Counter[int]
 
 
 def count_failures(measurements: Iterable[Measurement], failed: Iterable[Failed]) -> list[Failures]:
-    """Everything that went wrong in any repeat. Tables, pages and comparisons all list these."""
+    """Counts the failed repeats, failed calls and lost locks, by system, load and reason. Tables, pages and
+    comparisons all list these."""
     found: dict[tuple[str, Shape, str, str], Counter[int]] = {}
 
     def add(result: Measurement | Failed, noun: str, reason: str, count: int) -> None:

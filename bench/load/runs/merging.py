@@ -1,4 +1,4 @@
-"""Several runs as one comparison."""
+"""Merges several runs into one comparison."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ class Merged:
     """Systems with results or failures, the base first."""
     missing: Sequence[SubjectInfo]
     by_load: Mapping[tuple[str, Shape], Medians]
-    """By system and shape."""
+    """The summarized repeats of each load, by system and shape."""
     failed: Sequence[Failed]
     run_numbers: Mapping[tuple[str, Shape], int]
-    """By system and shape: the run that has measured it."""
+    """The number of the run that measured each load, by system and shape."""
 
     @property
     def medians(self) -> list[Medians]:
-        """In the order of their first measurements."""
+        """The summarized repeats of all loads, in the order in which they were first measured."""
         return list(self.by_load.values())
 
     @property
@@ -53,12 +53,12 @@ class Merged:
 
     @property
     def _attempted(self) -> list[tuple[str, Shape]]:
-        """Systems and loads, including those that failed in every repeat."""
+        """All pairs of system and load that were run, including those that failed in every repeat."""
         return [*self.by_load, *((one.subject, one.shape) for one in self.failed)]
 
     @property
     def workloads(self) -> list[str]:
-        """In the order of the run."""
+        """The names of the workloads, in the order in which they ran."""
         return list(dict.fromkeys(shape.workload for _, shape in self._attempted))
 
     def shapes(self, workload: str) -> list[Shape]:
@@ -70,8 +70,8 @@ class Merged:
         return self.by_load.get((subject, shape))
 
     def ratio(self, subject: str, shape: Shape) -> tuple[Ratio, str] | None:
-        """A system's headline figure divided by that of the base, and the verdict on it. None for the base
-        itself, and if a side lacks the figure or has 0."""
+        """Returns the ratio of a system's main metric to the base's, and the verdict on it. Returns None for
+        the base itself, and if either side lacks the metric or measured 0."""
         system, base, figure = self.find(subject, shape), self.find(self.base, shape), headline(shape)
         if (
             system is None
@@ -93,8 +93,8 @@ class Merged:
 
 
 def merge(runs: Sequence[Run], base: str) -> Merged:
-    """Puts runs together. If two runs measured a system with the same load, or in different versions, it
-    becomes two systems, and the later one is named after its run."""
+    """Merges runs. If two runs measured a system with the same load, or in different versions, it is treated
+    as two systems, and the later one gets its run's number in its name."""
     subjects: dict[str, SubjectInfo] = {}
     measurements: list[Measurement] = []
     failed: list[Failed] = []
@@ -126,7 +126,8 @@ def merge(runs: Sequence[Run], base: str) -> Merged:
 def _names(
     number: int, run: Run, subjects: dict[str, SubjectInfo], earlier: Sequence[Measurement | Failed]
 ) -> dict[str, str]:
-    """The new names of a run's systems, so that they differ from those of earlier runs where needed."""
+    """Maps the names of a run's systems to their merged names, which differ from those of earlier runs where
+    needed."""
     taken = {(one.subject, one.shape) for one in earlier}
     results: list[Measurement | Failed] = [*run.measurements, *run.failed]
     again = {one.subject for one in results if (one.subject, one.shape) in taken}

@@ -27,16 +27,17 @@ ENTRIES: Final = "bench-entries"
 ACCOUNTS: Final = "bench-accounts"
 BACKLOG: Final = "bench-backlog"
 WRITES_OF_TEN: Final = 1
-"""Writers among ten holders of the read-write lock."""
+"""How many of every ten acquisitions of the read-write lock are for writing."""
 PERMITS: Final = 8
 """Permits of the semaphore that all callers share."""
 HISTORY_SECONDS: Final = 10
 """How long the key space keeps its history."""
 SHOPS: Final = PARTITIONS_DEFAULT
-"""Keys under which transactions change primitives: as many as the map of ``write`` has partitions."""
+"""How many placement keys the ``transaction`` workload spreads its primitives over. The map of ``write`` has
+equally many partitions."""
 _BATCH_BYTES: Final = 1 << 18
 _BARE_KEYS: Final = 2000
-"""Keys without values in one call that prepares a load."""
+"""How many keys one call writes while preparing a load, if the keys have tiny values or none."""
 
 
 async def prepare(
@@ -78,8 +79,8 @@ async def prepare(
 
 
 def entries(client: Openers, shape: Shape, read: ReadLevel = LINEARIZABLE, *, name: str = ENTRIES) -> Map:
-    """The map of all entries. It has the default number of partitions, or one for each group if there are
-    more."""
+    """Opens the map that the read and write workloads use. It has the default number of partitions, or one
+    for each group if there are more groups than that."""
     if shape.groups <= PARTITIONS_DEFAULT:
         return client.map(name, read=read)
     partitions = min(PARTITIONS_MAX, shape.groups)
@@ -87,14 +88,15 @@ def entries(client: Openers, shape: Shape, read: ReadLevel = LINEARIZABLE, *, na
 
 
 def accounts_of(client: Openers, shape: Shape) -> Map:
-    """The map of a transfer's balances."""
+    """Opens the map of account balances that the transfer workloads use."""
     if shape.workload == "transfer-pinned":
         return client.map(f"{ACCOUNTS}-pinned", pinned=True)
     return entries(client, shape, name=ACCOUNTS)
 
 
 def operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str = "") -> Operation:
-    """The call that a caller repeats. Raises KeyError for other workloads."""
+    """Returns the call that the given caller repeats. Raises KeyError if the workload is not a repeated
+    call."""
     make = {
         "write": _write,
         "read": _read,
@@ -141,7 +143,7 @@ def _read(client: Openers, shape: Shape, caller: int) -> Operation:
 
 
 def _mixed(client: Openers, shape: Shape, caller: int) -> Operation:
-    # With the same seed, a caller would write the keys in the order in which it reads them.
+    # Reads get a different seed. With the same one, a caller would read and write the same sequence of keys.
     return Mixed(shape, caller, _read(client, shape, caller + shape.callers), _write(client, shape, caller))
 
 

@@ -1,4 +1,4 @@
-"""The options of a load that only some workloads and load generators have. The others refuse them."""
+"""The load options that only some workloads and load generators support. The others reject them."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from quorate.bench.load.runs.workloads import TRANSFERS, WORKLOADS
 DISTRIBUTIONS: Final = ("uniform", "zipfian")
 DATA_OPTIONS: Final = ("distribution", "read_share", "incompressible")
 NATIVE_OPTIONS: Final = (*DATA_OPTIONS, "leases", "watchers", "idle_watchers")
-"""Those of etcd's load generator in Go."""
+"""The options that etcd's load generator in Go supports."""
 OPTIONS: Final = (*NATIVE_OPTIONS, "processes")
-"""Fields of a shape."""
+"""All of these optional settings, named as the fields of ``Shape`` are."""
 DEFAULTS: Final = Shape(workload="", callers=1)
 PROCESSES_MAX: Final = 256
 WATCHERS_MAX: Final = 10_000
@@ -34,18 +34,19 @@ def flag(name: str) -> str:
 
 
 def option_words(shape: Shape) -> list[str]:
-    """The chosen options, for the command line of a load generator."""
+    """Returns the shape's non-default options as command-line arguments for a load generator."""
     return [flag(name) if value is True else f"{flag(name)}={value}" for name, value in chosen(shape).items()]
 
 
 def unsupported(shape: Shape, supported: Collection[str]) -> list[str]:
-    """The flags of the chosen options that are not among ``supported``."""
+    """Returns the flags of the shape's non-default options that are not among ``supported``."""
     return [flag(name) for name in chosen(shape) if name not in supported]
 
 
 def with_options(shapes: Sequence[Shape], options: Shape, *, default_callers: bool) -> list[Shape]:
-    """The shapes with the chosen options of ``options``. A default number of callers rises to one for each
-    process. Raises ValueError as :func:`check_options` does."""
+    """Returns the shapes with the non-default options of ``options`` applied. With ``default_callers``, the
+    number of callers is increased to at least one per process. Raises ValueError as :func:`check_options`
+    does."""
     workloads = {shape.workload for shape in shapes}
     found = []
     for shape in shapes:

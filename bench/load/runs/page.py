@@ -29,8 +29,8 @@ DASH: Final = "–"
 
 
 def page(merged: Merged, progress: Callable[[str], None] = lambda workload: None) -> str:
-    """The page. ``progress`` is called after each workload. Raises ValueError for latencies that cannot be
-    decoded."""
+    """Renders the report as a complete HTML page. ``progress`` is called after each workload. Raises
+    ValueError for latencies that cannot be decoded."""
     parts = [
         _head(merged),
         _listed("Failures", map(describe_failures, merged.failures)),
@@ -102,7 +102,8 @@ def _system(merged: Merged, subject: SubjectInfo) -> str:
 
 
 def _ratios(merged: Merged) -> str:
-    """The ratio of each other system to the base."""
+    """Renders the table of each other system's ratio to the base. Returns an empty string if there is nothing
+    to compare."""
     if len(merged.subjects) < 2 or merged.subjects[0].name != merged.base:
         return ""
     rows = []
@@ -149,7 +150,7 @@ def _workload(merged: Merged, workload: str, shown: Iterator[Panel]) -> str:
 
 
 def _details(merged: Merged, workload: str) -> str:
-    """Every figure with its range."""
+    """Renders a collapsible table with the median and range of every metric of a workload."""
     shapes = merged.shapes(workload)
     loads = describe_loads(shapes)
     groups = [

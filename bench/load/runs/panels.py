@@ -29,12 +29,12 @@ from quorate.bench.load.runs.results import Interval, Measurement, Shape
 from quorate.bench.load.runs.shapes import DIMENSIONS, Dimension, describe_loads, shared
 
 STEPS: Final = 60
-"""Points of a plotted distribution."""
+"""The number of points at which a latency distribution is plotted."""
 _FLEET: Final = Dimension("clients", "clients with one caller each", "{:,}".format)
 
 
 class Sweep(NamedTuple):
-    """Loads that differ in one dimension alone, or in the number of clients with one caller each."""
+    """A series of loads that differ in only one dimension, or only in the number of single-caller clients."""
 
     over: Dimension
     shapes: Sequence[Shape]
@@ -77,7 +77,8 @@ def panels(merged: Merged, workload: str) -> Iterator[Panel]:
 
 
 def _heaviest(merged: Merged, shapes: Sequence[Shape]) -> Shape | None:
-    """Of the loads that the base and most other systems have, the heaviest."""
+    """Picks the load to plot in detail. Prefers loads that the base system ran, then those that the most
+    systems ran, then the heaviest."""
 
     def weight(shape: Shape) -> tuple[float, ...]:
         systems = [name for name, one in merged.by_load if one == shape]
@@ -120,7 +121,8 @@ def _lines(merged: Merged, sweep: Sweep, figure: Figure) -> list[Series]:
 
 
 def _at(merged: Merged, shape: Shape, where: str, alone: bool) -> Iterator[Panel]:
-    """The distribution and the costs of one load, and its figures if no other plot has them."""
+    """Yields the plots of one load's latency distribution and costs. With ``alone``, no sweep shows this
+    load, so its other metrics are plotted too."""
     known = [
         (number, one)
         for number, subject in enumerate(merged.subjects)
@@ -147,7 +149,7 @@ def _bars(
     for number, one in known:
         spreads = [one.figures[name] for name in names if name in one.figures]
         if spreads:
-            # The range of a sum is unknown.
+            # Only a single metric gets a range: the range of a sum of metrics is unknown.
             ends = (spreads[0].low, spreads[0].high) if len(spreads) == 1 else (None, None)
             rows.append(Bar(one.subject, number, [spread.median for spread in spreads], *ends))
     if rows:
@@ -165,7 +167,8 @@ _OVER_TIME: Final[Sequence[tuple[str, str, Callable[[Interval], float | None]]]]
 
 
 def _over_time(merged: Merged, shape: Shape, where: str) -> Iterator[Panel]:
-    """A line for each repeat, since a median would hide a stall in one of them."""
+    """Yields the plots of one load over time. Each repeat gets its own line, since a median would hide a
+    stall in one of them."""
     repeats = [
         (number, measurement.load.series)
         for number, subject in enumerate(merged.subjects)
@@ -183,7 +186,8 @@ def _over_time(merged: Merged, shape: Shape, where: str) -> Iterator[Panel]:
 
 
 def segments(series: Iterable[Interval], value: Callable[[Interval], float | None]) -> Iterator[list[Point]]:
-    """The parts of a line through the middles of the intervals. It has a gap where they have no value."""
+    """Yields the segments of a line through the midpoints of the intervals. The line has a gap wherever
+    ``value`` returns None."""
     values = [(interval.end_s - interval.seconds / 2, value(interval)) for interval in series]
     for _, part in groupby(values, key=lambda pair: pair[1] is None):
         if points := [Point(x, y, y, y) for x, y in part if y is not None]:
@@ -194,8 +198,8 @@ def segments(series: Iterable[Interval], value: Callable[[Interval], float | Non
 
 
 def distribution(measurements: Iterable[Measurement]) -> Any | None:
-    """One histogram of microseconds for all repeats. None if a repeat has none. Raises ValueError if one
-    cannot be decoded."""
+    """Merges the latency histograms of all repeats, in microseconds. Returns None if a repeat has no
+    histogram. Raises ValueError if a histogram cannot be decoded."""
     whole: Any = HdrHistogram(1, 3_600_000_000, 3)
     for one in measurements:
         if one.load.latencies is None:
@@ -218,7 +222,8 @@ def nines(histogram: Any) -> list[tuple[float, float]]:
 
 
 def distribution_panel(where: str, histograms: Iterable[tuple[int, Any | None]]) -> Iterator[Panel]:
-    """Distributions by the number of their colour, if there are any."""
+    """Yields a plot of latency distributions, unless there are none. Each histogram comes with the index of
+    its colour."""
     lines = [
         Series(number, [Point(at, y, y, y) for at, y in nines(histogram) if y > 0])
         for number, histogram in histograms

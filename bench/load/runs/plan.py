@@ -12,13 +12,13 @@ from quorate.bench.load.runs.workloads import DRAINS, HOLDING, WORKLOADS, check_
 from quorate.bench.load.targets.running import RunningCluster
 
 START_S: Final = 5.0
-"""To start and stop a cluster, roughly."""
+"""The estimated time to start and stop a cluster."""
 LOADER_S: Final = 1.0
-"""For a load to start and prepare its data, roughly."""
+"""The estimated time for a load generator to start and prepare its data."""
 CLIENT_S: Final = 0.02
-"""For each further client to connect and register, roughly."""
+"""The estimated time for each further client to connect and register."""
 MORE_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restart": 40.0}
-"""The extra time of some workloads."""
+"""The estimated extra seconds that some workloads take."""
 
 
 def shapes(
@@ -33,8 +33,9 @@ def shapes(
     clients: Sequence[int] | None = None,
     contenders: Sequence[int] | None = None,
 ) -> list[Shape]:
-    """All combinations, with ``recovery`` last. With ``clients`` and without ``callers``, each client has
-    one caller. Raises ValueError for an impossible combination, or KeyError for an unknown workload."""
+    """Returns a load shape for each combination of the arguments, with ``recovery`` last. With ``clients``
+    and without ``callers``, each client has one caller. Raises ValueError for an impossible combination, or
+    KeyError for an unknown workload."""
     found: dict[Shape, None] = {}
     for name in workloads:
         kind = WORKLOADS[name]
@@ -68,7 +69,7 @@ def shapes(
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One measurement."""
+    """One planned measurement: a system, a load and the number of the repeat."""
 
     subject: Subject
     shape: Shape
@@ -88,7 +89,7 @@ class ClusterPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """One run.
+    """The plan of one benchmark run.
 
     Only one cluster runs at a time, since even an idle one takes CPU time. Servers take turns, forwards
     and then backwards, so that a drift in the host's speed affects all of them alike.
@@ -100,10 +101,11 @@ class Plan:
     seconds: float
     warm_up: float
     rates: int = 1
-    """An estimate of how many rates each step measures. A search chooses them as it goes."""
+    """An estimate of how many rates each step measures. A rate search picks the actual rates while it
+    runs."""
 
     def batches(self) -> Iterator[ClusterPlan]:
-        """All batches in order."""
+        """Yields each cluster to start, with the steps to run on it, in order."""
         servers: dict[str, list[Subject]] = {}
         for subject in self.subjects:
             servers.setdefault(subject.server, []).append(subject)
@@ -113,7 +115,8 @@ class Plan:
                 for subjects in order if repeat % 2 == 0 else reversed(order):
                     steps = tuple(self._steps(subjects, nodes, groups, repeat))
                     together = tuple(step for step in steps if step.shape.workload not in HOLDING)
-                    # Holders get a new cluster: the memory that earlier loads left would hide theirs.
+                    # Each lock-holder load gets a new cluster: memory left by earlier loads would hide its
+                    # memory use.
                     alone = [(step,) for step in steps if step.shape.workload in HOLDING]
                     for some in filter(None, (together, *alone)):
                         yield ClusterPlan(subjects[0], nodes, groups, some)
@@ -132,7 +135,7 @@ class Plan:
         return self.rates * sum(len(batch.steps) for batch in self.batches())
 
     def expected_s(self, step: Step) -> float:
-        """An estimate for one measurement, without the start of the cluster."""
+        """Returns the estimated seconds for one measurement, without the start of the cluster."""
         more_clients = step.shape.clients - 1 + step.shape.idle_watchers
         more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * more_clients
         if step.shape.workload in DRAINS:  # Filling the backlog takes about as long as the load.
@@ -143,5 +146,5 @@ class Plan:
 
     @property
     def total_s(self) -> float:
-        """An estimate for the whole run."""
+        """The estimated seconds for the whole run."""
         return sum(START_S + self.rates * sum(map(self.expected_s, batch.steps)) for batch in self.batches())

@@ -1,4 +1,4 @@
-"""Plots as images within a page."""
+"""Renders plots as SVG images that are embedded in an HTML page."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ COLOURS: Final = (
     "#3b3f9e",
     "#d07fb0",
 )
-"""Of series, by number. They repeat after the last."""
+"""The colours of the series, by index. They repeat after the last."""
 WIDE: Final = 10.0
-"""A scale of values is logarithmic if the largest is so many times the smallest. Other scales begin at 0."""
+"""A value axis is logarithmic if the largest value is at least this many times the smallest. Linear axes
+begin at 0."""
 _SETTINGS: Final[dict[Any, Any]] = {
     "svg.fonttype": "none",
     "text.parse_math": False,
@@ -50,9 +51,9 @@ class Panel(NamedTuple):
 
     title: str
     about: str
-    """Explains how to read it."""
+    """The caption that explains how to read the plot."""
     image: str
-    """HTML."""
+    """The plot as an HTML ``img`` element."""
 
 
 class Point(NamedTuple):
@@ -77,7 +78,7 @@ class Axis(NamedTuple):
     title: str
     logarithmic: bool = False
     ticks: Sequence[float] = ()
-    """Where ticks are, if not where it suits the scale."""
+    """Explicit tick positions. If empty, they are chosen automatically."""
     format: Callable[[float], str] = "{:,g}".format
 
 
@@ -90,7 +91,7 @@ class Bar(NamedTuple):
     low: float | None = None
     high: float | None = None
     colours: Sequence[int] = ()
-    """One for each part. Without them, parts have shades of ``colour``."""
+    """A colour index for each part. If empty, the parts get shades of ``colour``."""
 
 
 def colour(number: int) -> str:
@@ -101,7 +102,8 @@ def colour(number: int) -> str:
 def curves(
     title: str, x: Axis, y: Axis, series: Sequence[Series], marks: Sequence[tuple[float, float]] = ()
 ) -> str:
-    """Lines, each with a band for the range of the repeats. ``marks``: ranges of ``x`` to shade."""
+    """Returns a line plot as an ``img`` element. Each line has a band for the range of the repeats. ``marks``
+    are ranges of ``x`` to shade."""
     with rc_context(_SETTINGS):
         figure, axes = _axes(3.0)
         for low, high in marks:
@@ -124,7 +126,8 @@ def curves(
 
 
 def bars(title: str, x: Axis, rows: Sequence[Bar]) -> str:
-    """Horizontal bars, each with its sum, and a line for the range of the repeats."""
+    """Returns a plot of horizontal bars as an ``img`` element. Each bar is labelled with its sum, and has a
+    line for the range of the repeats."""
     with rc_context({**_SETTINGS, "axes.grid.axis": "x"}):
         figure, axes = _axes(0.65 + 0.27 * len(rows))
         for at, row in enumerate(rows):
@@ -165,7 +168,7 @@ def _scale(axes: Axes, direction: Any, axis: Axis, name: str) -> None:
 
 
 def _image(figure: Figure, title: str) -> str:
-    """An ``img`` element that contains the figure. Equal figures give equal elements."""
+    """Returns an ``img`` element that embeds the figure as SVG. The output is deterministic."""
     written = BytesIO()
     with rc_context({"svg.hashsalt": title}):
         figure.savefig(written, format="svg", transparent=True, metadata={"Date": None})

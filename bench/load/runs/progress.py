@@ -10,9 +10,10 @@ import msgspec
 from quorate.bench.harness.arguments import show
 
 PROGRESS: Final = "progress: "
-"""The start of the line. The harness shows the rest."""
+"""The prefix of a progress line. The harness shows the rest of the line to the user."""
 SAMPLE_MAX: Final = 2000
-"""The line's percentiles come from a sample, since sorting all latencies would delay the calls."""
+"""The most latencies that a progress line's percentiles are computed from. Sorting all latencies would delay
+the calls."""
 
 
 class Tick(msgspec.Struct, frozen=True, kw_only=True):
@@ -22,7 +23,7 @@ class Tick(msgspec.Struct, frozen=True, kw_only=True):
     rate: float
     errors: int
     sample: list[float]
-    """Latencies in seconds."""
+    """A sample of the calls' latencies, in seconds."""
 
 
 def print_progress(ticks: Sequence[Tick]) -> None:

@@ -1,7 +1,7 @@
 """Quorate as one of the systems to measure: a cluster of ``quorate dev``, or a node in the load's process.
 
-Users have ``quorate dev``. It makes certificates for TLS, and restarts the node that the load ``recovery``
-kills.
+The benchmark uses ``quorate dev`` because users have it too. It makes certificates for TLS, and restarts the
+node that the load ``recovery`` kills.
 """
 
 from __future__ import annotations
@@ -33,25 +33,26 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import parse_url
 
 READY_SECONDS: Final = 120.0
-"""For a cluster to serve."""
+"""How long to wait for a new cluster to start serving."""
 SETTLE_SECONDS: Final = 30.0
-"""For the groups of a new cluster to get their preferred leaders."""
+"""How long to wait for the groups of a new cluster to get their preferred leaders."""
 STOP_SECONDS: Final = 30.0
 ANSWER_SECONDS: Final = 30.0
-"""For all nodes to tell their status."""
+"""How long to wait for all nodes to report their status."""
 _ETCD_PORTS: Final = 200
 """The offset from a node's client port to its etcd API."""
 _GRPC_PORTS: Final = 300
 _DASHBOARD_PORT: Final = 99
-"""From the first node's client port to that of its metrics."""
+"""The offset from the first node's client port to the port of its metrics."""
 READING_SECONDS: Final = 1.0
-"""Between two readings of the metrics."""
+"""The interval between two scrapes of the metrics."""
 _NODE: Final = re.compile(r"node: (\S+) pid=(\d+) ")
 _READY: Final = re.compile(r"ready: (\S+)")
 
 
 class DevCluster(Child):
-    """A running ``quorate dev``. A thread reads its output, since nodes that die get new processes."""
+    """A running ``quorate dev``. A thread reads its output to track the nodes' process ids, which change when
+    a node is restarted."""
 
     def __init__(self, directory: Path, nodes: int, groups: int, subject: QuorateSubject) -> None:
         """Starts the cluster, and waits until it serves. Raises RuntimeError."""
@@ -60,7 +61,7 @@ class DevCluster(Child):
         port = free_node_port(nodes, _DASHBOARD_PORT, *etcd_ports, *grpc_ports)
         self.grpc_addresses: Final = [f"127.0.0.1:{port + offset}" for offset in grpc_ports]
         self.etcd_addresses: Final = [f"127.0.0.1:{port + offset}" for offset in etcd_ports]
-        """In the order of the nodes."""
+        """The address of each node's etcd API, in the order of the nodes."""
         self._lock: Final = threading.Lock()
         self._pids: Final[dict[str, int]] = {}
         self._url = ""
@@ -117,7 +118,7 @@ class DevCluster(Child):
 
     @property
     def pids(self) -> list[int]:
-        """The nodes' current processes, in the order of the nodes."""
+        """The nodes' current process ids, in the order of the nodes."""
         with self._lock:
             return [pid for _, pid in sorted(self._pids.items(), key=lambda node: (len(node[0]), node[0]))]
 
@@ -127,7 +128,8 @@ class DevCluster(Child):
         return self._url
 
     def syncs(self) -> int:
-        """Syncs of all nodes' logs since they started. Raises RuntimeError if a node does not answer."""
+        """Returns how often all nodes together have synced their logs since they started. Raises RuntimeError
+        if a node does not answer."""
         return count_syncs(self._url)
 
     def _wait_until_ready(self) -> None:
@@ -137,11 +139,12 @@ class DevCluster(Child):
             raise RuntimeError(f"quorate dev ended instead of serving: {self.last_words()}")
 
     def stop(self) -> None:
-        """Stops the nodes, and waits for them. Safe to repeat. Raises RuntimeError if their metrics could not
-        be read."""
+        """Stops the nodes, and waits for them. Safe to call repeatedly. Raises RuntimeError if their metrics
+        could not be read."""
         error = self._metrics.stop()
         self.process.terminate()
-        with suppress(subprocess.TimeoutExpired):  # It is killed then. The nodes notice, and exit.
+        # On a timeout, ``quorate dev`` is killed. Its nodes notice that, and exit.
+        with suppress(subprocess.TimeoutExpired):
             self.wait(STOP_SECONDS)
         self._reader.join()
         if self.process.stdout is not None:
@@ -152,7 +155,8 @@ class DevCluster(Child):
 
 async def _leaders_settle(url: str) -> bool:
     """Waits until each data group's first replica leads it, and returns False if that takes too long. A node
-    that starts late gets its groups only over several seconds, which would disturb the first measurement."""
+    that starts late takes over the leadership of its groups gradually, over several seconds, which would
+    disturb the first measurement."""
     with trio.move_on_after(SETTLE_SECONDS):
         while True:
             leaders: set[tuple[int, int]] = set()
@@ -172,7 +176,8 @@ async def _leaders_settle(url: str) -> bool:
 
 
 def count_syncs(url: str) -> int:
-    """Syncs of all nodes' logs since they started. Raises RuntimeError if a node does not answer."""
+    """Returns how often all nodes together have synced their logs since they started. Raises RuntimeError if
+    a node does not answer."""
     try:
         return trio.run(_syncs, url)
     except (QuorateError, OSError, trio.TooSlowError) as error:
@@ -189,7 +194,7 @@ async def _syncs(url: str) -> int:
 
 
 class _MetricsReader(threading.Thread):
-    """Reads the metrics of a node again and again, like Prometheus, but more often."""
+    """Scrapes the metrics of a node periodically, like Prometheus, but more often."""
 
     def __init__(self, port: int) -> None:
         super().__init__(daemon=True)
@@ -208,7 +213,8 @@ class _MetricsReader(threading.Thread):
                 return
 
     def stop(self) -> OSError | None:
-        """Ends the thread. Returns the error if it could not read; None if this is repeated."""
+        """Stops the thread. Returns the error that ended the scraping, or None if there was none. An error is
+        returned only once."""
         self._is_stopping.set()
         if self.ident is not None:
             self.join()
@@ -218,7 +224,7 @@ class _MetricsReader(threading.Thread):
 
 @dataclass(frozen=True, eq=False)
 class QuorateSubject:
-    """A cluster of ``quorate dev`` under the Python client; see
+    """A cluster of ``quorate dev`` loaded through the Python client. See
     :class:`quorate.bench.load.runs.subjects.Subject`. Subclasses replace the cluster or the client."""
 
     name: str
@@ -229,7 +235,7 @@ class QuorateSubject:
     spreads: bool = True
     options: tuple[str, ...] = OPTIONS
     nodes: int | None = None
-    """A fixed number of nodes."""
+    """A fixed number of nodes that overrides the requested one. None uses the requested number."""
     leaders: str = "spread"
     flags: Sequence[str] = ()
     """More options of ``quorate dev``."""
@@ -238,23 +244,24 @@ class QuorateSubject:
     reads_metrics: bool = False
     """Whether the first node's metrics are read all the time."""
     lost_percent: int = 0
-    """The share of the messages between replicas that the nodes drop."""
+    """The percentage of the messages between replicas that the nodes drop."""
     load_flags: Sequence[str] = ()
-    """More options of the load."""
+    """Additional options of the load generator."""
     needs: str = "quorate"
-    """A module that the load imports."""
+    """A module that must be installed, because the load generator imports it."""
 
     @property
     def server(self) -> str:
-        """Each variant has its own cluster."""
+        """The name under which subjects share a cluster. It is this subject's own name, so each variant gets
+        its own cluster."""
         return self.name
 
     def missing(self) -> str | None:
-        """The package to install first, or None."""
+        """Returns which package must be installed first, or None if the subject can run."""
         return None if find_spec(self.needs) else f"{self.needs} is missing: pip install {self.needs}"
 
     def version(self) -> str:
-        """The version of server and client, and where the leaders are."""
+        """Quorate's version, and the leader placement if the cluster has several nodes."""
         return product() if self.nodes == 1 else f"{product()}, leaders {self.leaders}"
 
     def start(self, directory: Path, nodes: int, groups: int) -> Cluster:
@@ -281,7 +288,7 @@ class Embedded:
     pids: list[int] = field(default_factory=list)
 
     def last_words(self) -> str:
-        """Empty."""
+        """Returns an empty string, because an embedded node has no separate log."""
         return ""
 
     def stop(self) -> None:
@@ -292,7 +299,7 @@ class EmbeddedSubject(QuorateSubject):
     """A node within the process of the load: ``quorate.embedded``."""
 
     def start(self, directory: Path, nodes: int, groups: int) -> Embedded:
-        """Makes the directory of the node."""
+        """Creates the node's data directory. The node itself starts later, inside the load generator."""
         data = directory.absolute() / "data"
         data.mkdir(parents=True)
         return Embedded(f"{loader.EMBEDDED}{data}")

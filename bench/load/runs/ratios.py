@@ -1,6 +1,6 @@
-"""The ratio of two systems or runs, with the interval that their repeats support.
+"""The ratio between two systems or runs, with a confidence interval computed from their repeats.
 
-Noise on a shared host multiplies a figure, so all of this works on logarithms, with Student's t. Systems that
+Noise on a shared host is multiplicative, so the calculations use logarithms, with Student's t. Systems that
 took turns are compared repeat by repeat, which cancels a drift in the host's speed. Others get Welch's test.
 """
 
@@ -12,7 +12,7 @@ from statistics import fmean, variance
 from typing import Final, NamedTuple
 
 REPEATS_MIN: Final = 3
-"""Fewer give no interval."""
+"""The minimum number of repeats for a confidence interval."""
 USUAL: Final = 0.95
 STRICT: Final = 0.99
 _DEGREES: Final = (2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 15, 20, 30, 60)
@@ -35,15 +35,17 @@ _T: Final = {
         2.660,
     ),
 }
-"""By confidence: the two-sided quantiles of t for these degrees of freedom."""
+"""For each confidence level, the two-sided quantiles of Student's t at the degrees of freedom in
+``_DEGREES``."""
 
 
 class Ratio(NamedTuple):
-    """One side divided by the other, as a geometric mean. It is never inverted, whatever the figure."""
+    """One side's metric divided by the other's, as a geometric mean. It is not inverted for metrics where
+    less is better."""
 
     times: float
     interval: tuple[float, float] | None = None
-    """None with too few repeats."""
+    """The confidence interval, or None if there are too few repeats."""
 
     @property
     def is_clear(self) -> bool:
@@ -52,7 +54,8 @@ class Ratio(NamedTuple):
 
 
 def paired(pairs: Sequence[tuple[float, float]]) -> Ratio | None:
-    """The first of each pair divided by the second. None without pairs, or if a value is not above 0."""
+    """Returns the ratio of the pairs' first values to their second values, with a paired t interval. Returns
+    None without pairs, or if a value is not above 0."""
     if not pairs or min(map(min, pairs)) <= 0:
         return None
     logs = [math.log(above / below) for above, below in pairs]
@@ -62,7 +65,8 @@ def paired(pairs: Sequence[tuple[float, float]]) -> Ratio | None:
 
 
 def unpaired(above: Sequence[float], below: Sequence[float], confidence: float) -> Ratio | None:
-    """The same for repeats that did not take turns. It knows nothing of a drift between the two sides."""
+    """Returns the ratio of two sides whose repeats did not alternate, with Welch's interval, or None if a
+    value is not above 0. It cannot cancel a drift in the host's speed between the two sides."""
     if min(*above, *below) <= 0:
         return None
     sides = [[math.log(value) for value in side] for side in (above, below)]
@@ -76,5 +80,6 @@ def unpaired(above: Sequence[float], below: Sequence[float], confidence: float) 
 
 def _ratio(centre: float, squared_error: float, degrees: int, confidence: float) -> Ratio:
     t = min(t for listed, t in zip(_DEGREES, _T[confidence], strict=True) if listed <= degrees)
-    margin = min(t * math.sqrt(squared_error), 100)  # More would overflow, and means the same.
+    # The cap prevents an overflow; a wider margin would say nothing more.
+    margin = min(t * math.sqrt(squared_error), 100)
     return Ratio(math.exp(centre), (math.exp(centre - margin), math.exp(centre + margin)))

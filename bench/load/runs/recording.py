@@ -38,18 +38,19 @@ from quorate.bench.load.runs.results import Calls, Interval, Load, Shape
 from quorate.bench.load.runs.workloads import WORKLOADS, check_clients
 
 OPERATIONS_MAX: Final = 4_000_000
-"""A measurement ends after so many calls, even if time is left."""
+"""A measurement ends after this many calls, even if time is left."""
 REASONS_MAX: Final = 20
-"""Further reasons are counted by the error's class alone, since a message may differ for each key."""
+"""The most distinct failure reasons to record. Further failures are counted by the error's class alone, since
+a message may differ for each key."""
 CUT_SHORT: Final = "the measurement was interrupted"
-"""A warning."""
+"""The warning in the result of a load that SIGINT ended early."""
 LATE_SECONDS: Final = 5.0
-"""Calls that have not begun so long after the last one was due are given up."""
+"""Due calls that have still not begun this long after the end of the schedule are dropped."""
 CALLERS_MAX: Final = 10_000
 BATCH_KEYS: Final = 100
-"""Keys of one request that prepares a load; etcd accepts 128."""
+"""The most keys in one request that prepares a load. etcd accepts at most 128."""
 KEY_BYTES: Final = 64
-"""More than a key takes besides its value."""
+"""An upper bound on the bytes that a key adds to a request, besides its value."""
 BEGUN: Final = "measuring"
 """The line that a load generator prints when its warm-up is over."""
 ENDED: Final = "measured"
@@ -63,7 +64,7 @@ def key_name(number: int) -> str:
 
 @lru_cache(1)
 def key_names(count: int) -> Sequence[str]:
-    """The names of all keys, made once: formatting them is not what is measured."""
+    """The names of all keys. They are cached, so that formatting them is not part of the measurement."""
     return [key_name(number) for number in range(count)]
 
 
@@ -80,22 +81,22 @@ def batches(shape: Shape, bytes_max: int) -> Iterator[Sequence[str]]:
 
 
 def value_of(shape: Shape) -> bytes:
-    """The value that is written."""
+    """Returns the value that a load of this shape writes: ``value_bytes`` repetitions of one letter."""
     return b"x" * shape.value_bytes
 
 
 class LoadFailed(ValueError):
-    """The load could not be measured, and the text says why."""
+    """The load could not be measured. The message gives the reason."""
 
 
 class Latencies:
-    """How long calls took. Recording one is cheap; percentiles are computed at the end. Threads may share
-    it."""
+    """Collects the latencies of calls. Recording is cheap; percentiles are computed at the end. Threads may
+    share an instance."""
 
     def __init__(self) -> None:
         self.seconds: Final = array("d")
         self.record: Final = self.seconds.append
-        """Records one call, in seconds."""
+        """Records the latency of one call, in seconds."""
 
     def __len__(self) -> int:
         return len(self.seconds)
@@ -108,8 +109,8 @@ class Latencies:
         cpu_seconds: float | None = None,
         extra: Mapping[str, float] | None = None,
     ) -> Load:
-        """The result. ``operations`` differs from the number of latencies where one call does several. Raises
-        LoadFailed if no call was answered."""
+        """Builds the load's result from the recorded latencies. ``operations`` differs from the number of
+        latencies if one call performs several operations. Raises LoadFailed if no call was answered."""
         if not self.seconds:
             raise LoadFailed(f"no call was answered, and {errors} failed")
         return Load(
@@ -125,7 +126,7 @@ class Latencies:
 
 
 class _Totals(NamedTuple):
-    """The calls that had ended at some time of a measurement."""
+    """The cumulative numbers of answered and failed calls at one point of a measurement."""
 
     at_s: float
     operations: int
@@ -134,11 +135,11 @@ class _Totals(NamedTuple):
 
 @dataclass(slots=True)
 class Seen:
-    """The outcomes of the calls of a load."""
+    """Collects the latencies and errors of a load's calls."""
 
     latencies: Latencies = field(default_factory=Latencies)
     delays: Latencies = field(default_factory=Latencies)
-    """At a rate: how late the load noticed that each call was due."""
+    """In a fixed-rate load, how late the load generator noticed that each call was due."""
     errors: int = 0
     last_error: Exception | None = None
     seconds: float = 0.0
@@ -148,7 +149,7 @@ class Seen:
     kinds: dict[str, Latencies] = field(default_factory=lambda: {"read": Latencies(), "write": Latencies()})
     warnings: list[str] = field(default_factory=list)
     began_at: float | None = None
-    """Unix time. Only loads that call :meth:`tick` set it."""
+    """The Unix time at which the measurement began. Only loads that call :meth:`tick` set it."""
     _totals: list[_Totals] = field(default_factory=lambda: [_Totals(0.0, 0, 0)])
 
     @property
@@ -165,7 +166,8 @@ class Seen:
         self.reasons[reason if reason in self.reasons or len(self.reasons) < REASONS_MAX else name] += calls
 
     def tick(self, at_s: float) -> Tick:
-        """Ends an interval of the series. Its histogram is made later, so that no call waits for it."""
+        """Ends the current interval of the time series, and returns its summary. Its histogram is built
+        later, so that no call waits for it."""
         before = self._totals[-1]
         self._totals.append(_Totals(at_s, len(self.latencies), self.errors))
         calls = len(self.latencies) - before.operations
@@ -177,7 +179,8 @@ class Seen:
         )
 
     def _series(self) -> Iterator[Interval]:
-        # A rest of under half a second joins the previous interval, since its rate would be noise.
+        # A final interval of under half a second is merged into the previous one, since its rate would be
+        # noise.
         inner = [totals for totals in self._totals[1:] if totals.at_s < self.seconds - 0.5]
         last = _Totals(self.seconds, len(self.latencies), self.errors)
         for before, after in pairwise([self._totals[0], *inner, last]):
@@ -191,7 +194,7 @@ class Seen:
             )
 
     def load(self) -> Load:
-        """The result. Raises LoadFailed if no call was answered."""
+        """Builds the load's result from the recorded calls. Raises LoadFailed if no call was answered."""
         if not len(self.latencies):
             failed = f"{self.errors} failed; the last error: {self.last_error!r}"
             raise LoadFailed(f"no call was answered, and {failed}")
@@ -216,16 +219,16 @@ class Seen:
 
 
 class Pace:
-    """When calls are due: immediately in a closed loop, otherwise at a rate. Times are those of
-    ``time.perf_counter``. Threads may share it."""
+    """The schedule of a load's calls: each is due immediately in a closed loop, and otherwise at a fixed
+    rate. Times are those of ``time.perf_counter``. Threads may share it."""
 
     def __init__(self, rate: float | None, began: float, seconds: float) -> None:
         self._rate: Final = rate
         self._began: Final = began
         self.end = began + seconds
-        """No call is due after this time. An interrupt moves it."""
+        """No call is due after this time. An interrupt moves it earlier."""
         self.turns: Final = iter(range(OPERATIONS_MAX))
-        """Numbers of calls. A caller takes one before each call."""
+        """An iterator of call numbers. A caller takes one before each call."""
         self._given_up: Final = count()
         self.given_up = 0
         """Calls that were due but never begun, since all callers were busy."""
@@ -233,8 +236,8 @@ class Pace:
     def next(self, now: float) -> float | None:
         """Takes the next call, and returns when it is due; None after the last one.
 
-        In a closed loop that is ``now``. At a rate it can be later, then the caller waits, or earlier: the
-        call's latency counts from then all the same.
+        In a closed loop that is ``now``. At a fixed rate it can be in the future, and then the caller waits
+        for it. It can also be in the past; the call's latency still counts from the due time.
         """
         number = next(self.turns, None)
         if number is None:
@@ -245,7 +248,7 @@ class Pace:
         return due if due < self.end else None
 
     def gives_up(self, now: float) -> bool:
-        """Whether it is too late to begin a call that was due. Counts it if so."""
+        """Returns whether it is too late to begin a call that was due. If so, counts the call as given up."""
         if now < self.end + LATE_SECONDS:
             return False
         self.given_up = next(self._given_up) + 1
@@ -263,19 +266,20 @@ class LoaderArguments:
     warm_up: float
     """Seconds of the same load before the measurement."""
     pids: tuple[int, ...] = ()
-    """The servers' processes, in the order of the nodes, for the load that kills one."""
+    """The servers' process ids, in the order of the nodes, for the workloads that kill a server."""
     health: tuple[str, ...] = ()
-    """The addresses of their health checks, if some are standbys, which serve no clients themselves."""
+    """The addresses of the servers' health checks. Needed if some servers are standbys, which serve no
+    clients themselves."""
     prefix: str = ""
-    """Begins every name that the load uses."""
+    """The prefix of every name that the load uses."""
     paces_preparation: bool = False
     """Whether the rate also limits the calls before the warm-up."""
     worker: int | None = None
-    """The number of this process, if it is one of several."""
+    """The index of this worker process, or None if it is not one of several workers."""
 
     @property
     def needs_workers(self) -> bool:
-        """Whether this process only starts the processes that make the load."""
+        """Whether this process only starts worker processes, which then generate the load."""
         return self.shape.processes > 1 and self.worker is None
 
     @property
@@ -288,7 +292,8 @@ class LoaderArguments:
 
     @property
     def own_callers(self) -> list[tuple[int, int]]:
-        """This process's callers in order: the number of each, and its index in :attr:`own_clients`."""
+        """This process's callers in order, each as its number and the index of its client in
+        :attr:`own_clients`."""
         return sorted(
             (caller, at) for at, callers in enumerate(self.own_clients.values()) for caller in callers
         )
@@ -347,7 +352,8 @@ class LoaderArguments:
         options: Collection[str] = (),
     ) -> LoaderArguments:
         """Reads the command line of ``python -m module``. Exits if it is wrong. ``spreads``: whether the load
-        can spread its callers over several clients. ``options``: those of ``OPTIONS`` that it has."""
+        can spread its callers over several clients. ``options``: the entries of ``OPTIONS`` that this load
+        generator supports."""
         parser = argparse.ArgumentParser(prog=f"python -m {module}", description=description)
         parser.add_argument("--target", required=True, help="address of the system")
         parser.add_argument("--workload", required=True, choices=sorted(workloads))
@@ -440,7 +446,8 @@ def print_begun() -> None:
 
 
 def print_ended() -> None:
-    """Tells the harness that the measurement is over: closing the clients is no cost of the calls."""
+    """Tells the harness that the measurement is over, so that closing the clients does not count as a cost of
+    the calls."""
     show(ENDED)
 
 
@@ -451,7 +458,7 @@ def print_load(load: Load) -> None:
 
 def settle_process() -> None:
     """Sets the interpreter up for short tail latencies: rare garbage collections, a short switch interval."""
-    # The harness ends a load with SIGINT, which a shell has its background commands ignore.
+    # The harness stops a load with SIGINT, but a shell starts background commands with SIGINT ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     sys.setswitchinterval(0.0005)
     gc.collect()
@@ -470,7 +477,7 @@ def on_interrupt(action: Callable[[], object]) -> Iterator[None]:
 
 
 def conclude(name: str, make: Callable[[], Load], failures: tuple[type[BaseException], ...] = ()) -> None:
-    """Makes a load and prints the result. An expected failure ends the process with one line instead."""
+    """Runs a load, and prints its result. On an expected failure, exits with a one-line message instead."""
     try:
         load = make().with_pause_warnings()
     except BaseException as error:

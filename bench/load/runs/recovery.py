@@ -1,4 +1,5 @@
-"""One writer, while the leading server is killed and restarted. It runs on trio and on asyncio."""
+"""The ``recovery`` workload: one caller writes while the leader is killed and restarted. It runs on trio and
+on asyncio."""
 
 from __future__ import annotations
 
@@ -20,24 +21,25 @@ from quorate.bench.load.runs.results import Load
 from quorate.bench.load.runs.sampling import age_s, command_line, processes_of
 
 RESTART_SECONDS: Final = 60.0
-"""For the harness to start the killed server again."""
+"""How long to wait for the harness to restart the killed server."""
 SERVE_SECONDS: Final = 120.0
-"""For the new process to serve."""
+"""How long to wait for the restarted server to start serving."""
 CALM_SECONDS: Final = 1.0
-"""Writes before the kill, and after the server is back."""
+"""How long the writer runs before the kill, and at least how long after the server is back."""
 _LOOK_SECONDS: Final = 0.01
 
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """A system's part of the measurement. Servers are numbered in the order of their processes."""
+    """The system-specific functions of the recovery measurement. Servers are numbered in the order of their
+    process ids."""
 
     put: Callable[[int], Awaitable[object]]
     """Writes the key with this number."""
     leader: Callable[[], Awaitable[int]]
-    """Finds the server that leads what is written. Raises LoadFailed."""
+    """Returns the index of the server that leads the keys being written. Raises LoadFailed."""
     serves: Callable[[int], Awaitable[bool]]
-    """Whether a server serves."""
+    """Returns whether the server with this index is serving."""
     failures: Failures
 
 
@@ -52,7 +54,8 @@ class Writer:
         self.seen: Final = Seen()
 
     async def run_during(self, other: Callable[[], Awaitable[None]]) -> None:
-        """Writes while ``other`` runs, and until one more write is acknowledged, if that is soon."""
+        """Writes while ``other`` runs. Then waits for one more write to be acknowledged, for at most
+        ``SERVE_SECONDS``."""
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._run)
             await other()
@@ -74,8 +77,8 @@ class Writer:
                 return
 
     def longest_gap(self, since: float) -> float:
-        """The longest time without an acknowledged write, of those that ended after ``since``. Raises
-        LoadFailed if no write was acknowledged since."""
+        """Returns the longest gap between two acknowledged writes, among the gaps that ended after ``since``.
+        Raises LoadFailed if no write was acknowledged since then."""
         gaps = [after - before for before, after in pairwise(self._acknowledged) if after > since]
         if not gaps:
             raise LoadFailed(f"writes are no longer acknowledged; the last error: {self.seen.last_error!r}")
@@ -83,7 +86,8 @@ class Writer:
 
 
 async def measure(system: System, arguments: LoaderArguments, begun: Callable[[], None]) -> Load:
-    """The writes, with ``gap_s`` and ``serving_s``. Raises LoadFailed if the server does not come back."""
+    """Kills the leader during the writes. Returns their result, with ``gap_s`` (the longest pause in writes)
+    and ``serving_s`` (the time to restart). Raises LoadFailed if the server does not come back."""
     pids, keys, seconds = arguments.pids, arguments.shape.keys, arguments.seconds
     await Writer(system, keys).run_during(partial(anyio.sleep, arguments.warm_up))
     begun()
@@ -129,7 +133,8 @@ async def wait_for_successor(
 
 
 async def _restarted(command: bytes, pid: int, poll_seconds: float) -> float:
-    """Waits for the process that replaces a killed one. Returns when it started."""
+    """Waits for the process that replaces a killed server, and returns its start time as a
+    ``time.perf_counter`` value."""
     with anyio.move_on_after(RESTART_SECONDS):
         while True:
             for other in processes_of(command):
@@ -137,6 +142,6 @@ async def _restarted(command: bytes, pid: int, poll_seconds: float) -> float:
                     if other != pid:
                         return time.perf_counter() - age_s(other)
                 except FileNotFoundError:
-                    continue  # It has ended since it was listed.
+                    continue  # The process has exited since it was listed.
             await anyio.sleep(poll_seconds)
     raise LoadFailed(f"the server was not started again within {RESTART_SECONDS:g} s")

@@ -17,7 +17,7 @@ Quorate, as ``quorate dev --leaders spread`` with the Python client on trio unle
 Other systems:
 
 - ``etcd`` (aetcd), ``etcd-native`` (Go): etcd 3.6 if it is built, or else Debian's, with a quota of 8 GiB
-- ``etcd36-native``: never an older etcd
+- ``etcd36-native``: always etcd 3.6, with no fallback to an older version
 - ``zookeeper`` (kazoo), ``zookeeper-native`` (Java): with its log on the same disk, and 1,000 MB of heap
 - ``nats``: JetStream, with a replica on each node
 - ``pysyncobj``; ``pysyncobj-tuned``: it polls its queues every 2 ms instead of every 50

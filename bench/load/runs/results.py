@@ -1,4 +1,4 @@
-"""The results of ``quorate bench run``, and the JSON files that keep them: one :class:`Run` each."""
+"""The results of ``quorate bench run``, and their JSON files. Each file holds one :class:`Run`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 from msgspec import structs
 
 VERSION: Final = 1
-"""Of the file format. Other versions are refused."""
+"""The version of the file format. Files of other versions are rejected."""
 
 Duration = Annotated[float, msgspec.Meta(ge=0)]
 
@@ -21,7 +21,7 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     workload: str
     """A name in ``quorate.bench.load.runs.workloads.WORKLOADS``."""
     callers: int
-    """Calls under way at once; at a rate, the most."""
+    """The number of concurrent calls. In a fixed-rate load, this is the maximum."""
     clients: int = 1
     """The callers are spread over this many clients, each with its own connections and session."""
     groups: int = 16
@@ -30,8 +30,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     value_bytes: int = 128
     keys: int = 1000
     rate: float | None = None
-    """Calls due a second; None for a closed loop, in which each caller calls again when it is answered. At
-    a rate, latencies count from when the call was due."""
+    """The scheduled calls per second, or None for a closed loop, in which each caller calls again as soon as
+    it is answered. At a fixed rate, latencies count from when the call was due."""
     distribution: str = "uniform"
     """How callers choose among the keys: ``uniform`` or ``zipfian``."""
     read_share: float = 0.9
@@ -39,25 +39,26 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     incompressible: bool = False
     """Whether values are random bytes. Otherwise they repeat one letter."""
     processes: int = 1
-    """Load processes, which divide the callers, the clients and the rate among them."""
+    """The number of load generator processes, which divide the callers, the clients and the rate among
+    them."""
     leases: bool = False
     """Whether each client of etcd keeps a lease alive. Quorate's clients always keep their sessions alive."""
     watchers: int = 1000
     """The connections that receive each event of ``fanout``."""
     idle_watchers: int = 0
-    """More clients, in another process, that watch a key which never changes."""
+    """The number of additional clients, in another process, that watch a key which never changes."""
 
 
 class Interval(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The calls that ended in one part of a measurement, usually a second."""
 
     end_s: Duration
-    """Counted from the start of the measurement."""
+    """The end of the interval, in seconds since the start of the measurement."""
     seconds: Annotated[float, msgspec.Meta(gt=0)]
     operations: Annotated[int, msgspec.Meta(ge=0)]
     errors: Annotated[int, msgspec.Meta(ge=0)] = 0
     p50_ms: Duration | None = None
-    """None if no call was answered, like ``p99_ms``."""
+    """The median latency. This and ``p99_ms`` are None if no call was answered."""
     p99_ms: Duration | None = None
     latencies: str | None = None
     """An encoded HdrHistogram of microseconds, for merging the intervals of several processes."""
@@ -79,7 +80,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     operations: Annotated[int, msgspec.Meta(ge=0)]
     seconds: Annotated[float, msgspec.Meta(gt=0)]
     errors: Annotated[int, msgspec.Meta(ge=0)] = 0
-    """Failed calls. They are not operations."""
+    """The number of failed calls. They do not count in ``operations``."""
     latencies: str | None = None
     """An encoded HdrHistogram of microseconds; None if the load generator has only percentiles."""
     p50_ms: Duration
@@ -88,28 +89,32 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     p999_ms: float | None = None
     longest_ms: Duration
     late_p50_ms: Duration | None = None
-    """At a rate: how late the load generator noticed that a call was due, as when its process pauses or waits
-    for a CPU. Latencies include that. None if it is not measured, like ``late_p99_ms``."""
+    """In a fixed-rate load, the median delay with which the load generator noticed that a call was due, as
+    when its process pauses or waits for a CPU. Latencies include this delay. This and ``late_p99_ms`` are
+    None if it is not measured."""
     late_p99_ms: Duration | None = None
     cpu_seconds: float | None = None
     """CPU time of the process during the measurement."""
     peak_mb: float | None = None
     """The largest resident memory of the process."""
     extra: dict[str, float] = {}
-    """Additional figures, named with their unit: ``gap_s``. ``given_up_calls`` were due but never begun."""
+    """Additional metrics, whose names end with their unit, such as ``gap_s``. ``given_up_calls`` counts the
+    calls that were due but never begun."""
     reasons: dict[str, int] = {}
     """The number of failed calls for each reason. They may add up to less than ``errors``."""
     series: list[Interval] = []
     """The measurement over time; empty if the load generator does not record it."""
     kinds: dict[str, Calls] = {}
-    """Under ``read`` and ``write``, if the load makes both."""
+    """Separate results under the keys ``read`` and ``write``, if the load makes both kinds of calls."""
     warnings: list[str] = []
-    """Reasons to distrust the figures: the load itself was the bottleneck, or it was interrupted."""
+    """Reasons to distrust the results, for example that the load generator was the bottleneck, or was
+    interrupted."""
     began_at: float | None = None
     """The Unix time at which the measurement began."""
 
     def with_pause_warnings(self) -> Load:
-        """Adds a warning for each latency of which the load generator's own delay is half or more."""
+        """Returns a copy with a warning for p50 or p99 if the load generator's own delay makes up half of it
+        or more."""
         found = [
             f"the load's own pauses explain half or more of {name}; give it more CPUs or --processes"
             for name, late, latency in (
@@ -126,11 +131,11 @@ class Cost(msgspec.Struct, frozen=True, kw_only=True):
 
     cpu_seconds: float
     resident_mb: list[float]
-    """Of each node, at the end."""
+    """The resident memory of each node at the end of the measurement."""
     written_bytes: int | None = None
-    """To files, as the kernel counts it."""
+    """The bytes written to files, as the kernel counts them."""
     syncs: int | None = None
-    """Of the servers' logs; None if the servers do not count them."""
+    """How often the servers synced their logs; None if they do not count that."""
 
 
 class Measurement(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,7 +145,7 @@ class Measurement(msgspec.Struct, frozen=True, kw_only=True):
     """A name in ``quorate.bench.load.runs.registry.SUBJECTS``."""
     shape: Shape
     repeat: int
-    """Counted from 0."""
+    """The index of the repeat, counted from 0."""
     load: Load
     cost: Cost | None = None
 
@@ -159,7 +164,7 @@ class SubjectInfo(msgspec.Struct, frozen=True, kw_only=True):
     note: str = ""
     """A caveat for readers of a comparison."""
     missing: str | None = None
-    """Why it was not measured, and what to install."""
+    """Why the system was not measured, and what to install. None if it was available."""
 
 
 class Failed(msgspec.Struct, frozen=True, kw_only=True):
@@ -172,7 +177,8 @@ class Failed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StoredRatio(msgspec.Struct, frozen=True, kw_only=True):
-    """A system's figure divided by that of the base, for programs that read the file; see ``ratios.py``."""
+    """A system's metric divided by that of the base system, for programs that read the file; see
+    ``ratios.py``."""
 
     subject: str
     base: str
@@ -180,13 +186,13 @@ class StoredRatio(msgspec.Struct, frozen=True, kw_only=True):
     figure: str
     times: float
     interval: tuple[float, float] | None
-    """With 95 % confidence."""
+    """The 95 % confidence interval, or None if there are too few repeats."""
     verdict: str
-    """Of ``subject``: ``better``, ``worse``, ``no clear difference`` or ``too few repeats``."""
+    """The verdict on ``subject``: ``better``, ``worse``, ``no clear difference`` or ``too few repeats``."""
 
 
 class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """The host that a measurement ran on. Files of results call it ``machine``."""
+    """The host that a measurement ran on. Result files store it under the key ``machine``."""
 
     cpu: str
     cores: int
@@ -194,35 +200,35 @@ class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
     system: str
     python: str
     disk: str
-    """File system and device, and after a comma the time of a sync."""
+    """The file system and device, followed by a comma and the latency of a sync."""
 
     def differences(self, other: MachineInfo) -> list[tuple[str, Any, Any]]:
-        """Fields in which two hosts differ, with both values. The time of a sync does not count."""
+        """Fields in which two hosts differ, with both values. The measured sync latency is ignored."""
         mine, others = (structs.replace(one, disk=one.disk.rpartition(", ")[0]) for one in (self, other))
         pairs = ((name, getattr(mine, name), getattr(others, name)) for name in self.__struct_fields__)
         return [pair for pair in pairs if pair[1] != pair[2]]
 
 
 class Run(msgspec.Struct, frozen=True, kw_only=True):
-    """One call of ``quorate bench run``."""
+    """The results of one invocation of ``quorate bench run``."""
 
     format: str = "quorate-bench"
     version: int = VERSION
     began: str
-    """In UTC, ISO 8601."""
+    """When the run began, in UTC and ISO 8601 format."""
     command: str
-    """Repeats the run."""
+    """The command line that repeats the run."""
     machine: MachineInfo
     subjects: list[SubjectInfo]
     measurements: list[Measurement]
     failed: list[Failed] = []
     max_p99_ms: float | None = None
-    """The limit, if the run searches for the highest rate that keeps p99 below it."""
+    """The p99 limit if the run searches for the highest rate that stays below it; otherwise None."""
     ratios: list[StoredRatio] = []
 
 
 def write(run: Run, path: Path) -> None:
-    """Writes a run. Raises OSError."""
+    """Writes a run to a JSON file. Raises OSError."""
     keep_json(path, run)
 
 
@@ -232,8 +238,8 @@ def keep_json(path: Path, value: Any) -> None:
 
 
 def keep(path: Path, data: bytes) -> None:
-    """Replaces a file at once, so that it is never half written, and follows links. Writes to devices
-    directly. Raises OSError with ``path``."""
+    """Replaces a file atomically, so that it is never half written, and follows symbolic links. Writes in
+    place if the path is a device, or if its directory is not writable. Raises OSError with ``path``."""
     target = path.resolve()
     try:
         if target.exists() and not (target.is_file() and os.access(target.parent, os.W_OK)):
@@ -254,7 +260,7 @@ def _replace(file: Path, data: bytes) -> None:
 
 
 def read(path: Path) -> Run:
-    """Reads a run. Raises ValueError with what is wrong, or OSError."""
+    """Reads a run from a JSON file. Raises ValueError if its content is invalid, or OSError."""
     data = path.read_bytes()
     try:
         head = msgspec.json.decode(data)

@@ -1,4 +1,4 @@
-"""Runs a plan: starts, loads and stops clusters, and keeps every result at once."""
+"""Runs a plan: starts, loads and stops clusters, and saves each result as soon as it is available."""
 
 from __future__ import annotations
 
@@ -31,11 +31,12 @@ from quorate.bench.load.targets.capacity import next_rate
 from quorate.bench.load.targets.running import RunningCluster
 
 OVERTIME_SECONDS: Final = 180.0
-"""A load that takes so much longer than expected is ended."""
+"""A load that takes this much longer than expected is killed."""
 _INTERRUPT_SECONDS: Final = 60.0
-"""For an interrupted load to print its result. A second interrupt ends the wait."""
+"""How long to wait for an interrupted load to print its result. A second interrupt ends the wait."""
 _LOOK_SECONDS: Final = 1.0
-"""How often to check that all servers still run. A client would wait for them."""
+"""How often to check that all servers are still running. Without the check, a client would keep waiting for a
+dead server."""
 _RECEIVE_BYTES: Final = 1 << 16
 _REASON_CHARACTERS: Final = 300
 _WORDS_CHARACTERS: Final = 200
@@ -45,21 +46,21 @@ class Follower(Protocol):
     """Shows the progress of a run."""
 
     def begins(self, what: str, left_s: float) -> None:
-        """A step begins. ``left_s``: an estimate for the rest of the run."""
+        """Called when a step begins. ``left_s`` is the estimated time for the rest of the run."""
 
     def progressed(self, line: str) -> None:
-        """The load reports on its latest second."""
+        """Called each second with the load generator's progress line."""
 
     def ended(self, result: Measurement | Failed) -> None:
-        """A measurement ended or failed."""
+        """Called when a measurement has finished or failed."""
 
 
 class StepFailed(RuntimeError):
-    """A measurement failed, and the text says why."""
+    """A measurement failed. The message gives the reason."""
 
 
 class ServerEnded(StepFailed):
-    """A server ended while it was loaded."""
+    """A server exited unexpectedly during a load."""
 
     def __init__(self) -> None:
         super().__init__("a server ended by itself")
@@ -77,14 +78,15 @@ class Observer(Protocol):
     """Observes processes while a load runs."""
 
     def begin(self, loader: int) -> None:
-        """Called with the load's process when it starts, and again when its warm-up is over."""
+        """Called with the load generator's process id when it starts, and again when its warm-up is over."""
 
     def end(self) -> None:
-        """Called when the measurement may be over. The last call counts."""
+        """Called whenever the measurement may have ended, so possibly several times. The last call is the one
+        that counts."""
 
 
 class Costs:
-    """Measures what a cluster spends."""
+    """Measures the CPU time, memory, disk writes and syncs of a cluster during a load."""
 
     def __init__(self, cluster: Cluster, *, counts_syncs: bool = True) -> None:
         self._cluster: Final = cluster
@@ -93,11 +95,11 @@ class Costs:
         self.found: Cost | None = None
 
     def begin(self, loader: int) -> None:
-        """Counts from here on."""
+        """Starts a new measurement, and discards the counts so far."""
         self._meter = _meter(self._cluster, self._counts_syncs)
 
     def end(self) -> None:
-        """Counts until here."""
+        """Stores the cost since :meth:`begin`."""
         self.found = self._meter.read(self._cluster.pids)
 
 
@@ -111,7 +113,7 @@ class TimeLeft:
     began: float = 0.0
 
     def left_s(self) -> float:
-        """The estimate."""
+        """Returns the estimated seconds until the run ends."""
         taken = time.monotonic() - self.began
         factor = taken / self.expected_s if self.expected_s > START_S else 1.0
         return max(self.total_s - self.expected_s, 0.0) * factor
@@ -121,8 +123,8 @@ class Runner:
     """One run of a plan."""
 
     def __init__(self, plan: Plan, run: Run, path: Path, data: Path | None, follower: Follower) -> None:
-        """``run``: receives the results, and is written to ``path``. ``data``: for the clusters'
-        directories; by default where temporary files are."""
+        """``run`` receives the results, and is written to ``path``. ``data`` is the parent of the clusters'
+        directories; None means the system's temporary directory."""
         self._plan: Final = plan
         self._path: Final = path
         self._data: Final = data
@@ -133,8 +135,8 @@ class Runner:
         self.run: Final = run
 
     def execute(self) -> None:
-        """Makes all measurements. A failure is recorded, and the rest goes on. Raises OSError if results
-        or data cannot be written."""
+        """Makes all measurements. A failed measurement is recorded, and the run continues. Raises OSError if
+        results or data cannot be written."""
         self._clock.began = time.monotonic()
         for batch in self._plan.batches():
             self._batch(batch)
@@ -159,7 +161,8 @@ class Runner:
             self._keep(step, _failed(step, step.shape, self._broken[key]))
 
     def _use(self, cluster: Cluster, left: deque[Step]) -> None:
-        """Makes measurements until one fails, which may leave the cluster in a bad state."""
+        """Runs the remaining steps, and then stops the cluster. Returns early after a failed step, which may
+        leave the cluster in a bad state."""
         try:
             while left:
                 step = left.popleft()
@@ -194,7 +197,7 @@ class Runner:
             alone = msgspec.structs.replace(shape, idle_watchers=0)
             limit_s = plan.expected_s(step) + OVERTIME_SECONDS
             kind = WORKLOADS[shape.workload]
-            # Asking for the syncs would be a noticeable part of what idle servers spend.
+            # Querying the sync counts would noticeably add to the CPU time of idle servers.
             costs, ends_servers = Costs(cluster, counts_syncs=not kind.holds), kind.ends_servers
             with run_idle_watchers(step.subject, cluster, shape, limit_s):
                 load = run_load(
@@ -205,7 +208,7 @@ class Runner:
                     lambda line: self._follower.progressed(f"{step.subject.name}, {shape.workload}, {line}"),
                 )
             if ends_servers and shape.workload != "hold-restart" and _count_ended(servers) > 1:
-                raise ServerEnded  # The load killed only one.
+                raise ServerEnded  # The load killed only one server, so another one crashed.
             cost = costs.found
             if cost is None and cluster.pids and not ends_servers:
                 raise ServerEnded
@@ -262,12 +265,13 @@ def _failed(step: Step, shape: Shape, reason: str) -> Failed:
 
 @contextmanager
 def run_idle_watchers(subject: Subject, cluster: Cluster, shape: Shape, limit_s: float) -> Iterator[None]:
-    """Runs the shape's idle watchers, if it has any, beside a block. Raises StepFailed unless they watch all
-    the time, or ServerEnded."""
+    """Runs the shape's idle watchers, if it has any, for the duration of a ``with`` block. Raises StepFailed
+    if they do not start or exit early, or ServerEnded."""
     if not shape.idle_watchers:
         yield
         return
-    # Every load generator has the workload write. It ignores the workload and the times here.
+    # Every load generator accepts the workload ``write``. With idle watchers, it ignores the workload and the
+    # durations.
     idle = Shape(workload="write", callers=1, idle_watchers=shape.idle_watchers)
     command = subject.load(cluster, idle, 1.0, 0.0)
     with NamedTemporaryFile() as errors:
@@ -292,8 +296,8 @@ def run_load(
     servers: Sequence[int],
     progressed: Callable[[str], None] = lambda line: None,
 ) -> Load:
-    """Runs the process of a load to its end. Raises ServerEnded if one of ``servers`` ends, StepFailed if
-    the load fails, LoadInterrupted, and what the observer raises."""
+    """Runs a load generator until it exits, and returns its result. Raises ServerEnded if one of ``servers``
+    exits, StepFailed if the load fails, or LoadInterrupted. Errors of the observer propagate."""
     with NamedTemporaryFile() as errors:
         child = Child(command, Path(errors.name), stdout=subprocess.PIPE, process_group=0)
         process = child.process
@@ -306,7 +310,7 @@ def run_load(
             if output.has_begun:
                 if not output.has_ended:
                     process.send_signal(signal.SIGINT)
-                # Without a result, it remains a plain interrupt.
+                # If the load prints no result, the original KeyboardInterrupt is raised again.
                 with suppress(RuntimeError, OSError, msgspec.DecodeError):
                     output.read(_lines(process, _INTERRUPT_SECONDS, ()))
                     raise LoadInterrupted(msgspec.json.decode(output.last, type=Load)) from None
@@ -314,7 +318,8 @@ def run_load(
         finally:
             if process.stdout is not None:
                 process.stdout.close()
-            if process.returncode is None:  # Its workers must not write on after the clean-up.
+            # Kill the whole process group, so that no worker continues to write after the clean-up.
+            if process.returncode is None:
                 os.killpg(process.pid, signal.SIGKILL)
             child.end(signal.SIGKILL)
         # Calls may succeed although a server crashed. If they failed, the crash is the better reason.

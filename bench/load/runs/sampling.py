@@ -1,4 +1,4 @@
-"""The CPU time, memory and disk writes of processes, as the Linux kernel counts it in ``/proc``."""
+"""The CPU time, memory and disk writes of processes, as the Linux kernel counts them in ``/proc``."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from quorate.bench.load.runs.results import Cost
 _PROC: Final = Path("/proc")
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 _STATE, _PARENT, _USER, _SYSTEM, _ENDED_USER, _ENDED_SYSTEM, _STARTED = 0, 1, 11, 12, 13, 14, 19
-"""Fields of ``stat`` after the name of the program."""
+"""Indexes of fields in ``/proc/PID/stat``, counted from the field after the program name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """The usage of a process since it started."""
+    """The CPU time and disk writes of a process since it started."""
 
     cpu_seconds: float
     written_bytes: int | None
-    """Written to files; None if the kernel does not tell."""
+    """The bytes written to files; None if the kernel does not report them."""
 
 
 def spent(pid: int) -> Spent:
@@ -73,8 +73,8 @@ def _children(pid: int) -> set[int]:
 
 
 def _exact_cpu_seconds(pid: int) -> float:
-    """Reads the clock of ``clock_getcpuclockid``. The ticks in ``stat`` are rounded down, which adds up over
-    many processes. Raises OSError."""
+    """Returns a process's CPU time from its CPU clock, whose id is computed as ``clock_getcpuclockid`` does.
+    The ticks in ``stat`` are rounded down, and that error adds up over many processes. Raises OSError."""
     return time.clock_gettime(~pid << 3 | 2)
 
 
@@ -87,8 +87,8 @@ class ThreadTimes(NamedTuple):
 
 
 def threads(pid: int) -> dict[int, ThreadTimes]:
-    """The CPU time of each thread of a process. The first thread has the number of the process. Raises
-    ProcessLookupError."""
+    """Returns the CPU time of each thread of a process, by thread id. The main thread's id equals the process
+    id. Raises ProcessLookupError."""
     found = {}
     try:
         for entry in (_PROC / str(pid) / "task").iterdir():
@@ -113,7 +113,7 @@ def resident_mb(pid: int) -> float:
 
 
 def age_s(pid: int) -> float:
-    """Seconds since a process started. Raises FileNotFoundError if there is none."""
+    """Returns the seconds since a process started. Raises FileNotFoundError if there is no such process."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) - int(_stat(_PROC / str(pid))[_STARTED]) / _TICKS
 
 
@@ -123,7 +123,7 @@ def command_line(pid: int) -> bytes:
 
 
 def processes_of(command: bytes) -> list[int]:
-    """All processes with a command line."""
+    """Returns the ids of all processes whose command line equals ``command``."""
     found = []
     for entry in _PROC.iterdir():
         if not entry.name.isdigit():
@@ -137,7 +137,7 @@ def processes_of(command: bytes) -> list[int]:
 
 
 def _stat(process: Path) -> list[str]:
-    """The state and times of a process or a thread."""
+    """Returns the fields that follow the program name in the ``stat`` file of a process or thread."""
     return (process / "stat").read_text().rpartition(")")[2].split()
 
 
@@ -150,17 +150,18 @@ def _written_bytes(pid: int) -> int | None:
 
 
 class Meter:
-    """Measures what processes spend from now on."""
+    """Measures the resources that some processes use from its creation on."""
 
     def __init__(
         self, pids: Sequence[int], syncs: Callable[[], int] | None = None, parent: int | None = None
     ) -> None:
-        """``syncs`` returns the servers' count, if they have one. ``parent``: the one of ``pids`` whose
-        children count, too. Their memory is left out, since they share most of it. Raises
-        ProcessLookupError."""
+        """``syncs`` returns the servers' number of disk syncs, if they count them. ``parent`` is the process
+        among ``pids`` whose children count too. Its memory and theirs are left out, since they share most of
+        it. Raises ProcessLookupError."""
         self._parent: Final = parent
         self._count: Final = syncs
-        # CPU time first: busy servers are slow to report their syncs, and the load does not wait for that.
+        # Read the CPU time first: busy servers are slow to report their syncs, and the load is already
+        # running meanwhile.
         self._first: Final = {pid: self._spent(pid) for pid in pids}
         self._syncs: Final = 0 if syncs is None else syncs()
 
@@ -168,8 +169,8 @@ class Meter:
         return spent_with_children(pid) if pid == self._parent else spent(pid)
 
     def read(self, pids: Sequence[int]) -> Cost | None:
-        """The usage of the processes; None if there are none, or if one was replaced. Raises
-        ProcessLookupError."""
+        """Returns the usage since this meter was created. Returns None if ``pids`` is empty, or if a process
+        was replaced. Raises ProcessLookupError."""
         if not pids or set(pids) != self._first.keys():
             return None
         last = {pid: self._spent(pid) for pid in pids}

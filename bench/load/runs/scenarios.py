@@ -42,7 +42,7 @@ ELECTION: Final = "bench-election"
 _CREDIT_BYTES: Final = 1 << 40
 _REST: Final = struct.Struct(">I")
 _CONNECTING: Final = 16
-"""Watchers that connect at a time. With TLS, each needs four round trips."""
+"""How many watchers connect concurrently. With TLS, each needs four round trips."""
 _LOOK_SECONDS: Final = 0.01
 _PROBE_SECONDS: Final = 1.0
 
@@ -51,8 +51,8 @@ _PROBE_SECONDS: Final = 1.0
 
 
 async def hand_over(arguments: LoaderArguments, begun: Begun) -> Load:
-    """Leadership passes to and fro between two clients. A latency is the time from where the leader begins to
-    resign until the other one leads."""
+    """Runs the ``election`` workload: leadership passes back and forth between two clients. Each latency is
+    the time from when the leader begins to resign until the other client leads."""
     async with connect(arguments.target) as one, connect(arguments.target) as other:
         elections = [client.election(arguments.prefix + ELECTION) for client in (one, other)]
         answered = Preparation.of(arguments).answered
@@ -65,7 +65,7 @@ async def hand_over(arguments: LoaderArguments, begun: Begun) -> Load:
 
 
 class HandOvers:
-    """One measurement."""
+    """Measures leadership handovers between clients for a fixed time."""
 
     def __init__(self, seconds: float) -> None:
         self._seen: Final = Seen()
@@ -74,7 +74,7 @@ class HandOvers:
         """When the last leader began to resign; None if there was no other candidate."""
 
     async def run(self, elections: Sequence[Election]) -> Seen:
-        """Lets each client campaign again and again."""
+        """Has each client campaign repeatedly until the time is up, and returns the handover latencies."""
         seen, cpu, began = self._seen, time.process_time(), time.perf_counter()
         pace = Pace(None, began, self._seconds)
         async with trio.open_nursery() as nursery:
@@ -99,15 +99,15 @@ class HandOvers:
 
 
 async def fan_out(arguments: LoaderArguments, begun: Begun) -> Load:
-    """Callers write to a map that many connections watch, spread over the nodes. Raises QuorateError,
-    OSError or LoadFailed."""
+    """Runs the ``fanout`` workload: callers write to a map that is watched by many connections, spread over
+    the nodes. Raises QuorateError, OSError or LoadFailed."""
     addresses, board = parse_url(arguments.target).addresses, fanout.Board(arguments.shape.watchers)
     shape, name, dialer = arguments.shape, arguments.prefix + FANOUT, Dialer(arguments.target)
     async with connect(arguments.target) as client, trio.open_nursery() as nursery:
         with Preparation.of(arguments).answered():
             request = await _watch_request(client, name)
         accepting = [address for address in addresses if await _accepts(dialer, address, request)]
-        addresses = tuple(accepting) or addresses  # If none accepts, the first watcher reports why.
+        addresses = tuple(accepting) or addresses  # If no node accepts, the first watcher reports why.
 
         async def start_watchers(first: int) -> None:
             for number in board.watchers[first::_CONNECTING]:
@@ -125,7 +125,7 @@ async def fan_out(arguments: LoaderArguments, begun: Begun) -> Load:
 
 
 async def watch_idly(arguments: LoaderArguments) -> NoReturn:
-    """Clients watch one key of a map; see ``idle.py``."""
+    """Keeps idle clients watching one key of a map forever. See ``idle.py``."""
     count, name = arguments.shape.idle_watchers, arguments.prefix + QUIET
     check_servers(arguments.pids, count, "--idle-watchers")
     preparation, watches = Preparation.of(arguments), []
@@ -141,8 +141,8 @@ async def watch_idly(arguments: LoaderArguments) -> NoReturn:
 
 
 async def _watch_request(client: Client, name: str) -> WatchRequest:
-    """Creates the map, and asks for all later changes. A watch "from now" would begin where its replica is,
-    and a follower may not have applied this put yet."""
+    """Creates the map with a put, and returns a request to watch all changes after that put. A watch "from
+    now" would start at its replica's current position, and a follower may not have applied the put yet."""
     revision = await client.map(name, pinned=True).put("made", True)
     [created] = [one.created async for one in client.primitives(name) if one.name == name]
     shard_map = await client.shard_map()
@@ -171,8 +171,9 @@ async def _watch(
     *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """A connection with one watch, which only counts events: a real client would cost more than the nodes
-    that are measured. Runs until it is cancelled. Raises QuorateError or OSError if the connection ends."""
+    """Opens a bare connection with one watch, and only counts its events: a real client would cost more than
+    the nodes that are measured. Runs until it is cancelled. Raises QuorateError or OSError if the connection
+    ends."""
     try:
         async with dialer.link(address) as link:
             protocol = Connection(Role.CLIENT)
@@ -192,7 +193,7 @@ async def _watch(
 
 
 async def _accepts(dialer: Dialer, address: str, request: WatchRequest) -> bool:
-    """Whether a node takes watchers. A standby does not, nor does a node that is down."""
+    """Whether a node accepts watches. A standby does not, nor does a node that is down."""
     accepts = False
     try:
         with trio.move_on_after(REACH_SECONDS):
@@ -206,7 +207,7 @@ async def _accepts(dialer: Dialer, address: str, request: WatchRequest) -> bool:
 
 
 def _count_events(payload: bytes) -> int:
-    """The number of events in an EVENTS frame, found by their lengths."""
+    """Counts the events in an EVENTS frame by following their length prefixes, without decoding them."""
     count = at = 0
     while at < len(payload):
         end = at + _REST.size + int(_REST.unpack_from(payload, at)[0])
@@ -244,7 +245,8 @@ async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
 
 
 async def _leader(client: Client, name: str, addresses: Sequence[str]) -> int:
-    """The place of the node that leads the group of the map."""
+    """Returns the index in ``addresses`` of the node that leads the map's group. Waits until there is a
+    leader."""
     shard_map = await client.shard_map()
     group = shard_map.group(slot_of_name(shard_map.salt, client.namespace, name))
     while True:
@@ -257,7 +259,8 @@ async def _leader(client: Client, name: str, addresses: Sequence[str]) -> int:
 
 
 async def _is_ready(address: str) -> bool:
-    """Whether ``/readyz`` succeeds: a process on a database serves, or could take over."""
+    """Whether ``/readyz`` succeeds, which means that a Quorate process on PostgreSQL is serving or could take
+    over."""
     try:
         answer = await trio.to_thread.run_sync(urlopen, f"http://{address}/readyz", None, _PROBE_SECONDS)
     except OSError:
@@ -268,7 +271,7 @@ async def _is_ready(address: str) -> bool:
 
 async def serves(target: str, address: str) -> bool:
     """Whether a node accepts clients and knows the leader of every group. Each attempt uses a new client,
-    which does not wait before it connects again."""
+    so that no reconnect backoff delays it."""
     host, _, port = address.rpartition(":")
     try:
         async with await trio.open_tcp_stream(host.strip("[]"), int(port)):

@@ -13,7 +13,7 @@ class Dimension(NamedTuple):
     """A property in which loads can differ."""
 
     name: str
-    """The field of a shape."""
+    """The name of the ``Shape`` field that holds this property."""
     title: str
     format: Callable[[Any], str]
     """Formats a value with its unit."""
@@ -24,7 +24,7 @@ def _counted(noun: str) -> Callable[[int], str]:
 
 
 def format_bytes(number: float) -> str:
-    """Like ``128 B`` or ``64 KiB``."""
+    """Formats a size, such as ``128 B`` or ``64 KiB``."""
     unit = next((size for size in (2**20, 2**10) if number >= size and not number % size), 1)
     return f"{number / unit:g} {({1: 'B', 2**10: 'KiB', 2**20: 'MiB'})[unit]}"
 
@@ -51,7 +51,7 @@ DIMENSIONS: Final = (
     Dimension("leases", "leases", lambda has_leases: "with leases" if has_leases else "without leases"),
     Dimension("processes", "load processes", lambda count: f"{count} process{'es' if count > 1 else ''}"),
 )
-"""All but the workload."""
+"""All properties in which shapes can differ, except the workload."""
 
 
 def varying(shapes: Iterable[Shape]) -> list[Dimension]:
@@ -66,7 +66,8 @@ def describe(shape: Shape, dimensions: Sequence[Dimension]) -> str:
 
 
 def stated(shape: Shape) -> list[Dimension]:
-    """The dimensions that describe a shape alone. A single client and default options go without saying."""
+    """Returns the dimensions worth mentioning when a shape is described on its own. A single client and
+    default options are left out."""
     implied = {*OPTIONS, "clients"} - {*chosen(shape), *(["clients"] if shape.clients > 1 else [])}
     if shape.workload == "fanout":
         implied.discard("watchers")
@@ -81,8 +82,8 @@ def shared(shapes: Iterable[Shape]) -> str:
 
 
 def describe_loads(shapes: Iterable[Shape]) -> dict[Shape, str]:
-    """Describes each shape by its difference from the others of its workload, or by its callers and
-    clients."""
+    """Describes each shape by the dimensions in which the shapes of its workload differ. If they differ in
+    none, describes it by its callers and clients."""
     by_workload: dict[str, list[Shape]] = {}
     for shape in shapes:
         by_workload.setdefault(shape.workload, []).append(shape)

@@ -13,7 +13,7 @@ class Cluster(Protocol):
 
     @property
     def pids(self) -> list[int]:
-        """The servers' processes, in the order of the nodes. Empty if the only node runs in the process of
+        """The servers' process ids, in the order of the nodes. Empty if the only node runs in the process of
         the load."""
 
     @property
@@ -21,10 +21,10 @@ class Cluster(Protocol):
         """The address for load generators, in the system's own format."""
 
     def last_words(self) -> str:
-        """The last output of the servers."""
+        """Returns the servers' last lines of output, for error messages."""
 
     def stop(self) -> None:
-        """Stops the servers, and waits for them. Safe to repeat."""
+        """Stops the servers, and waits for them. Safe to call repeatedly."""
 
 
 @runtime_checkable
@@ -32,7 +32,8 @@ class CountsSyncs(Protocol):
     """A cluster whose servers count their syncs."""
 
     def syncs(self) -> int:
-        """Syncs of all servers' logs since they started. Raises RuntimeError if a server does not answer."""
+        """Returns how often all servers together have synced their logs since they started. Raises
+        RuntimeError if a server does not answer."""
 
 
 @runtime_checkable
@@ -41,7 +42,7 @@ class HasDatabase(Protocol):
 
     @property
     def database_pid(self) -> int:
-        """The one of ``pids`` that starts PostgreSQL's other processes."""
+        """The id of PostgreSQL's main process, which starts its other processes. It is also in ``pids``."""
 
 
 class Subject(Protocol):
@@ -57,7 +58,7 @@ class Subject(Protocol):
 
     @property
     def server(self) -> str:
-        """Subjects with the same server share a cluster: ``etcd``."""
+        """The name of the server, such as ``etcd``. Subjects with the same server share a cluster."""
 
     @property
     def note(self) -> str:
@@ -65,18 +66,19 @@ class Subject(Protocol):
 
     @property
     def workloads(self) -> frozenset[str]:
-        """Names of the workloads that it supports."""
+        """The names of the workloads that this subject supports."""
 
     @property
     def spreads(self) -> bool:
-        """Whether its load can spread the callers over several clients."""
+        """Whether this subject's load generator can spread the callers over several clients."""
 
     @property
     def options(self) -> tuple[str, ...]:
-        """Those of ``quorate.bench.load.runs.options.OPTIONS`` that its load supports."""
+        """The entries of ``quorate.bench.load.runs.options.OPTIONS`` that this subject's load generator
+        supports."""
 
     def missing(self) -> str | None:
-        """Why it cannot run here, and what to install; None if it can run."""
+        """Returns why this subject cannot run here and what to install, or None if it can run."""
 
     def version(self) -> str:
         """The versions of server and client."""
@@ -86,9 +88,9 @@ class Subject(Protocol):
         RuntimeError with the servers' last output."""
 
     def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
-        """The command line of a process that makes the load.
+        """Returns the command line of the load generator.
 
-        It prepares its data, warms up, prints the line ``measuring``, measures, and prints a
+        That process prepares its data, warms up, prints the line ``measuring``, measures, and prints a
         :class:`~quorate.bench.load.runs.results.Load` as JSON in its last line. If it has clients to close
         first, it prints the line ``measured`` before that. If it fails, it writes the reason to standard
         error and exits with a code other than 0.

@@ -1,4 +1,4 @@
-"""The results of runs on a terminal: a table for each workload."""
+"""Prints the results of runs on a terminal, with a table for each workload."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from quorate.bench.load.runs.workloads import HOLDING
 from quorate.bench.load.targets.capacity import conclusions
 
 WIDTH: Final = 200
-"""Characters in a line of output that does not go to a terminal."""
+"""The line width when the output does not go to a terminal."""
 
 
 def show_here(runs: Sequence[Run], base: str) -> None:
@@ -54,7 +54,7 @@ def show_here(runs: Sequence[Run], base: str) -> None:
 
 
 def table(merged: Merged, workload: str) -> Table:
-    """A workload: a row for each load, a column for each system."""
+    """Builds the table of one workload, with a row for each load and a column for each system."""
     shapes, subjects = merged.shapes(workload), merged.of(workload)
     loads, rows = describe_loads(shapes), varying(shapes)
     shown = Table(box=box.SIMPLE_HEAD, pad_edge=False, leading=1)
@@ -68,7 +68,7 @@ def table(merged: Merged, workload: str) -> Table:
 
 
 def format_figure(value: float) -> str:
-    """A figure with as many digits as make sense."""
+    """Formats a number with a precision that suits its magnitude."""
     if value and abs(value) < 0.1:
         return f"{value:.3g}"
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.1f}" if abs(value) >= 10 else f"{value:.2f}"
@@ -81,18 +81,19 @@ def format_spread(spread: Spread, unit: str = "", format: Callable[[float], str]
 
 
 def format_interval(ratio: Ratio) -> str:
-    """Like ``2.10–3.00``; empty if there is none."""
+    """Formats a ratio's confidence interval, such as ``2.10–3.00``. Returns an empty string if it has
+    none."""
     return "–".join(map(format_figure, ratio.interval or ()))
 
 
 def format_ratio(ratio: Ratio, verdict: str, base: str, shape: Shape) -> list[str]:
-    """Like ``2.50× quorate's ops/s`` and ``2.10–3.00: better``."""
+    """Formats a ratio as two lines, such as ``2.50× quorate's ops/s`` and ``2.10–3.00: better``."""
     times = f"{format_figure(ratio.times)}× {base}'s {headline(shape).removesuffix(' ms')}"
     return [times, ": ".join(filter(None, (format_interval(ratio), verdict)))]
 
 
 def explain_ratios(base: str) -> str:
-    """The legend of ratios."""
+    """Returns the legend text that explains the ratios in a report."""
     return (
         f"× is the column's figure divided by that of {base} in the same repeat, as a geometric mean."
         f" Its 95 % interval needs {REPEATS_MIN} repeats, and more make it narrower. If it contains 1, there"
@@ -101,7 +102,8 @@ def explain_ratios(base: str) -> str:
 
 
 def describe_failures(failures: Failures) -> str:
-    """The load, the number of failures, their repeats and their reason."""
+    """Describes failures in one line: the load, their number, the repeats in which they occurred, and their
+    reason."""
     count = _counted(failures.by_repeat.total(), failures.noun)
     repeats = _repeats(sorted(failures.by_repeat))
     return f"{_where(failures.subject, failures.shape)}: {count} ({repeats}): {failures.reason}"
@@ -116,7 +118,8 @@ def describe_warnings(merged: Merged) -> Iterator[str]:
 
 
 def failure_totals(merged: Merged, subject: str, shape: Shape) -> list[str]:
-    """The failures in all repeats of one load: ``1 failed repeat``, ``7 lost locks``."""
+    """Returns the failure totals over all repeats of one load, as texts such as ``1 failed repeat`` or ``7
+    lost locks``."""
     totals: Counter[str] = Counter()
     for failures in merged.failures:
         if (failures.subject, failures.shape) == (subject, shape):

@@ -29,7 +29,8 @@ _READY: Final = "ready"
 
 
 async def wait_for_the_others() -> None:
-    """In a worker: returns when all workers have called it. Raises LoadFailed if the parent is gone."""
+    """Called in a worker process. Returns when all workers have called this function. Raises LoadFailed if
+    the parent has exited."""
     show(_READY)
     await anyio.wait_readable(sys.stdin.fileno())
     if not os.read(sys.stdin.fileno(), 1):
@@ -37,12 +38,12 @@ async def wait_for_the_others() -> None:
 
 
 def send_tick(tick: Tick) -> None:
-    """In a worker: reports a second of the measurement to the parent."""
+    """Called in a worker process. Sends the summary of one second of the measurement to the parent."""
     show(msgspec.json.encode(tick).decode())
 
 
 class _Worker(Child):
-    """The parent's side of a worker."""
+    """The parent's handle on a worker process."""
 
     def line(self) -> str:
         """Waits for the next line. Raises LoadFailed if the worker exits instead."""
@@ -52,16 +53,17 @@ class _Worker(Child):
         raise LoadFailed(f"a load process exited with code {self.process.wait()}: {self.last_words()}")
 
     def expect(self, wanted: str) -> None:
-        """Waits for a certain line, and passes on the progress of the preparation."""
+        """Waits for the line ``wanted``, and forwards progress lines meanwhile. Raises LoadFailed on any
+        other line."""
         while (line := self.line()).startswith(PROGRESS):
             show(line)
         if line != wanted:
             raise LoadFailed(f"a load process printed {line!r} instead of {wanted!r}")
 
     def release(self) -> None:
-        """Ends the worker's wait for the others."""
+        """Lets the worker continue after it has waited for the other workers."""
         assert self.process.stdin is not None
-        with suppress(BrokenPipeError):  # The next `line()` says why it has exited.
+        with suppress(BrokenPipeError):  # If the worker has exited, the next read of its output reports why.
             os.write(self.process.stdin.fileno(), b"\n")
 
 
@@ -79,7 +81,7 @@ def run_workers(count: int) -> Load:
             stack.enter_context(worker.process)
             stack.callback(worker.process.kill)
             workers.append(worker)
-            if number == 0:  # It prepares the data that the others use.
+            if number == 0:  # The first worker prepares the data that the others use.
                 worker.expect(_READY)
         for unready in (workers[1:], workers):
             for worker in unready:

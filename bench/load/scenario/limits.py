@@ -16,8 +16,9 @@ _QUOTA_US_MIN: Final = 1000
 
 
 class MemoryLimit:
-    """A limit for a process. A control group counts all of its memory, with the kernel's cache of its
-    files. Where none can be made, for instance without root, the limit is for what the process allocates."""
+    """A memory limit for a process. It uses a cgroup, which counts all memory including the page cache. If no
+    cgroup can be created, for instance without root, it uses RLIMIT_DATA, which counts only what the process
+    allocates."""
 
     def __init__(self, name: str, limit_bytes: int) -> None:
         self._bytes: Final = limit_bytes
@@ -27,7 +28,7 @@ class MemoryLimit:
 
     @property
     def kind(self) -> str:
-        """How the kernel enforces it."""
+        """The mechanism that enforces the limit."""
         return "RLIMIT_DATA" if self._group is None else "control group"
 
     def add(self, pid: int) -> None:
@@ -38,13 +39,13 @@ class MemoryLimit:
             (self._group / "cgroup.procs").write_text(str(pid))
 
     def close(self) -> None:
-        """Removes the control group, whose processes have ended."""
+        """Removes the control group. Its processes must have exited."""
         if self._group is not None:
             self._group.rmdir()
 
 
 class CpuLimit:
-    """A share of a core for a process, with all its threads."""
+    """Limits a process, with all its threads, to a share of one core."""
 
     def __init__(self, name: str, share: float) -> None:
         """Raises RuntimeError if no control group can be made."""
@@ -61,14 +62,15 @@ class CpuLimit:
         (self._group / "cgroup.procs").write_text(str(pid))
 
     def close(self) -> None:
-        """Removes the control group, whose processes have ended."""
+        """Removes the control group. Its processes must have exited."""
         self._group.rmdir()
 
 
 def _make_group(
     name: str, controller: str, first: Mapping[str, object], second: Mapping[str, object]
 ) -> Path | None:
-    """``first``, ``second``: the files to write with these versions of control groups."""
+    """Creates a cgroup, and returns its path, or None if that fails. ``first`` and ``second`` map control
+    files to their values, for cgroup v1 and v2 respectively."""
     is_v2 = (_V2 / "cgroup.controllers").exists()
     group = (_V2 if is_v2 else _V2 / controller / _own_group(controller)) / f"{name}-{os.getpid()}"
     try:

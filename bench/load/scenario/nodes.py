@@ -25,17 +25,17 @@ from quorate.router.client.client import connect
 T = TypeVar("T")
 Leaders = Literal["spread", "together"]
 START_SECONDS: Final = 300.0
-"""For a node with a large state to serve."""
+"""How long to wait for a node to serve. It is long enough for a node with a large state."""
 SETTLE_SECONDS: Final = 3.0
-"""For a cluster to become idle before it is measured."""
+"""How long to wait for a cluster to become idle before it is measured."""
 WARM_UP_SECONDS: Final = 1.0
 _CHECK_SECONDS: Final = 0.5
 AWAY: Final = "n3"
-"""The node that is away."""
+"""The node that the scenarios stop, so that it must catch up later."""
 STAYED: Final = ("n1", "n2")
 WRITERS: Final = 128
 UNDER_WAY: Final = 50
-"""Entries that a node may lack and still have caught up, while others write."""
+"""How many entries a node may lag behind and still count as caught up, while clients keep writing."""
 
 
 class Nodes(Cluster):
@@ -48,16 +48,16 @@ class Nodes(Cluster):
         self._limits: Final[dict[str, MemoryLimit]] = {}
 
     def limit_memory(self, limit_bytes: int) -> None:
-        """Limits each node from its next start on."""
+        """Limits the memory of each node, from its next start on."""
         self._limits.update({name: MemoryLimit(f"quorate-{name}", limit_bytes) for name in self.names})
 
     def pid(self, name: str) -> int:
-        """The process of a running node."""
+        """The process id of a running node."""
         return self.nodes[name].process.pid
 
     @property
     def pids(self) -> list[int]:
-        """The processes of all running nodes, in the order of the nodes."""
+        """The process ids of all running nodes, in the order of the nodes."""
         return [self.pid(name) for name in self.names if name in self.nodes]
 
     @property
@@ -66,7 +66,8 @@ class Nodes(Cluster):
         return self.url()
 
     def syncs(self) -> int:
-        """Syncs of all nodes' logs since they started. Raises RuntimeError if a node does not answer."""
+        """Returns how often all nodes together have synced their logs since they started. Raises RuntimeError
+        if a node does not answer."""
         return count_syncs(self.target)
 
     def last_words(self) -> str:
@@ -74,8 +75,8 @@ class Nodes(Cluster):
         return "\n".join(f"{name}: {node.last_words()}" for name, node in self.nodes.items())
 
     def load(self, shape: Shape, seconds: float, observer: Observer) -> Load:
-        """Runs a load of ``quorate bench``, and lets ``observer`` observe it. Raises StepFailed or what the
-        observer raises."""
+        """Runs a load of ``quorate bench``, and lets ``observer`` observe it. Raises StepFailed. Errors of
+        the observer propagate."""
         warm_up = min(WARM_UP_SECONDS, seconds)
         command = QUORATE.load(self, shape, seconds, warm_up)
         return run_load(command, seconds + warm_up + loader.MORE_SECONDS, observer, self.pids)
@@ -96,7 +97,7 @@ class Nodes(Cluster):
         return time.monotonic() - began
 
     def end(self, name: str, number: signal.Signals = signal.SIGTERM) -> None:
-        """Sends a signal to a node, and waits for its end."""
+        """Sends a signal to a node, and waits for it to exit."""
         self.nodes.pop(name).end(number)
 
     def close(self) -> None:
@@ -135,7 +136,8 @@ def nodes(
     flags: Sequence[str] = (),
     log_level: str = "error",
 ) -> Iterator[Nodes]:
-    """Running nodes, with their data in a new directory. ``port``: of the first node; None for a free one."""
+    """Starts a cluster with its data in a new directory, and stops it when the block exits. ``port`` is the
+    first node's port; None picks a free one."""
     with a_directory(parent) as data:
         found = Nodes(data, port or free_node_port(count), groups, count, ["--leaders", leaders, *flags])
         found.log_level = log_level
@@ -152,7 +154,7 @@ def nodes(
 
 
 async def put_all(url: str, count: int, value_bytes: int, keys: int) -> None:
-    """Puts single entries as fast as possible."""
+    """Makes ``count`` puts of one entry each, as fast as possible, cycling through ``keys`` keys."""
     random, numbers = Random(1), iter(range(count))
 
     async with connect(url) as client, trio.open_nursery() as nursery:
@@ -167,8 +169,8 @@ async def put_all(url: str, count: int, value_bytes: int, keys: int) -> None:
 
 
 async def catch_up(cluster: Nodes, lacks_max: int = 0) -> int:
-    """Waits until the node that was away has applied what another one has, but for a few entries if others
-    write. Returns how many snapshots it has installed."""
+    """Waits until the restarted node lags at most ``lacks_max`` applied entries behind a node that kept
+    running. Returns how many snapshots it has installed."""
     while True:
         stayed, away = await _status(cluster.url(STAYED[0])), await _status(cluster.url(AWAY))
         applied = {one["group"]: one["applied"] for one in away["groups"]}

@@ -1,4 +1,5 @@
-"""Reports on Quorate alone: sections with a table and plots, for a terminal and as an HTML page."""
+"""Reports of the scenarios, which measure only Quorate: sections with a table and plots, for a terminal and
+as an HTML page."""
 
 from __future__ import annotations
 
@@ -43,7 +44,7 @@ class Section:
     """The first cell of each row is its title."""
     panels: Sequence[Panel] = ()
     legend: Sequence[tuple[int, str]] = ()
-    """Colours in the plots, by number."""
+    """Pairs of a colour index in the plots and its label."""
     notes: Sequence[str] = ()
 
 
@@ -55,7 +56,8 @@ def add_file_options(program: Program) -> None:
 
 
 def _new_file(text: str) -> Path:
-    """Checks that a file can be written: before the measurement, not after it."""
+    """Parses the path of an output file, and checks that it can be written, so that a bad path fails before
+    the measurement."""
     try:
         try_to_write(Path(text))
     except OSError as error:
@@ -64,7 +66,8 @@ def _new_file(text: str) -> Path:
 
 
 def heading(name: str, data: Path | None) -> dict[str, Any]:
-    """The fields with which the results of the program ``name`` begin: when, what, where and how."""
+    """Returns the common header fields of the results of the program ``name``: start time, version, host and
+    command line."""
     return {
         "began": datetime.now(UTC).isoformat(timespec="seconds"),
         "product": product(),

@@ -1,4 +1,4 @@
-"""Searches the highest rate at which a cluster keeps p99 below a limit.
+"""Searches for the highest rate at which a cluster keeps p99 below a limit.
 
 The search doubles the rate until a measurement misses the limit, and then bisects. Latencies count from when
 a call was due, so a cluster that falls behind misses the limit.
@@ -19,40 +19,41 @@ from quorate.bench.load.runs.shapes import describe_loads
 
 FIRST_RATE: Final = 500.0
 LOWEST_RATE: Final = 10.0
-"""The search gives up below this."""
+"""The search gives up below this rate."""
 USUAL_STEPS: Final = 9
-"""Measurements of one search, roughly."""
+"""The typical number of measurements in one search."""
 _PRECISION: Final = 1.05
 """The search ends when the rate that missed is at most this many times the rate that passed."""
 _KEPT_UP: Final = 0.9
-"""The share of the rate that must be answered. A short overload can stay below a generous limit."""
+"""The share of the offered rate that must be answered for a rate to pass. p99 alone is not enough, since a
+short overload can stay below a generous limit."""
 
 
 @dataclass(slots=True)
 class Search:
-    """One search: one system, load and repeat."""
+    """The search for the highest rate of one system, load and repeat."""
 
     limit_ms: float
     loads: dict[float, Load] = field(default_factory=dict)
-    """By rate."""
+    """The result of each rate measured so far."""
     operations_each: int = 1
     """The operations that one call makes: in ``fanout``, an event for each watcher."""
 
     def _passes(self, rate: float) -> bool:
         load = self.loads[rate]
         is_complete = not load.errors and not load.extra.get("given_up_calls")
-        seconds = load.seconds - load.p50_ms / 1000  # Without the usual wait for the last answer.
+        seconds = load.seconds - load.p50_ms / 1000  # Leave out the typical wait for the last answer.
         calls = load.operations / self.operations_each
         return is_complete and load.p99_ms < self.limit_ms and calls >= _KEPT_UP * rate * seconds
 
     @property
     def passed(self) -> float:
-        """The highest rate that kept the limit; 0 if none did."""
+        """The highest rate that stayed within the limit; 0 if none did."""
         return max(filter(self._passes, self.loads), default=0.0)
 
     @property
     def missed(self) -> float | None:
-        """The lowest rate that missed the limit."""
+        """The lowest rate that missed the limit; None if none did."""
         return min((rate for rate in self.loads if not self._passes(rate)), default=None)
 
     def next_rate(self) -> float | None:
@@ -78,7 +79,8 @@ def searches(run: Run, limit_ms: float) -> dict[tuple[str, Shape], dict[int, Sea
 
 
 def next_rate(run: Run, last: Measurement) -> float | None:
-    """The rate that follows the last result of a run; None if no search goes on."""
+    """Returns the rate to measure after the result ``last``. Returns None if the run is not a rate search, or
+    if the search is over or was interrupted."""
     if run.max_p99_ms is None or CUT_SHORT in last.load.warnings:
         return None
     repeats = searches(run, run.max_p99_ms)[last.subject, replace(last.shape, rate=None)]
@@ -86,7 +88,8 @@ def next_rate(run: Run, last: Measurement) -> float | None:
 
 
 def conclusions(run: Run) -> Iterator[str]:
-    """The outcome for each system and load, in words; nothing if the run was no search."""
+    """Yields a line with the highest rate for each system and load. Yields nothing if the run was not a rate
+    search."""
     if run.max_p99_ms is None:
         return
     found = searches(run, run.max_p99_ms)

@@ -25,11 +25,12 @@ from quorate.router.tokens import find_token
 from quorate.router.wire.connection import encode_hello
 
 REACH_SECONDS: Final = 10
-"""For a cluster to answer the first calls."""
+"""How long to wait for a cluster to answer the first calls."""
 
 
 async def reach(target: str) -> None:
-    """Raises QuorateError unless a node answers soon. A load's calls would wait for it forever."""
+    """Raises QuorateError unless a node answers within ``REACH_SECONDS``. Without this check, a load's calls
+    would wait forever."""
     async with connect(target) as client:
         with anyio.move_on_after(REACH_SECONDS):
             await client.reach()
@@ -44,7 +45,8 @@ def no_answer(client: Client, seconds: int) -> Unavailable:
 
 
 def connect_node(target: str, address: str) -> AbstractAsyncContextManager[Client]:
-    """A client that begins with one node of the target."""
+    """Connects a client that uses ``address`` as its only seed node, with the target's namespace and TLS
+    settings."""
     cluster = parse_url(target)
     return connect(f"quorate://{address}", namespace=cluster.namespace, tls=cluster.tls)
 
@@ -59,12 +61,13 @@ class Dialer:
         self._token: Final = find_token(None, has_tls=files is not None)
 
     def hello(self, address: str, name: str) -> bytes:
-        """The first frame to send, with the token. Raises PermissionDenied if others could read that."""
+        """Returns the HELLO frame, including the token. Raises PermissionDenied if the token would be sent
+        where others could read it."""
         return encode_hello(name, token="" if self._token is None else self._token.token_for(address))
 
     @asynccontextmanager
     async def link(self, address: str) -> AsyncIterator[ByteLink]:
-        """A connection for the length of a block. Raises OSError."""
+        """Opens a connection for the duration of a ``with`` block. Raises OSError."""
         link = await dial_tcp(address, self._credentials)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(link.run)

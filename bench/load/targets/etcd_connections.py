@@ -25,14 +25,16 @@ from quorate.router.tls.certificates import Tls
 
 
 def parse_target(target: str) -> ClusterUrl:
-    """Raises ValueError. The result's namespace is the prefix of the keys."""
+    """Parses a list of etcd addresses, or an etcd URL. The result's namespace is the key prefix. Raises
+    ValueError."""
     if "://" not in target:
         return ClusterUrl(tuple(target.split(",")), "")
     return parse_url(target.replace("http", "quorate", 1))
 
 
 def connect(target: str, number: int = 0, **options: Any) -> Any:
-    """A client of one of the addresses. ``options`` are those of its gRPC channel."""
+    """Returns a client for the target's address at index ``number``, wrapping around. ``options`` configure
+    its gRPC channel."""
     cluster = parse_target(target)
     address = cluster.addresses[number % len(cluster.addresses)]
     user, password = _login() if "://" in target else (None, None)
@@ -59,7 +61,8 @@ def _credentials(files: Tls) -> Any:
 
 
 def _renewal_time(token: str) -> float:
-    """The Unix time halfway to the expiry of a JWT. etcd's simple tokens do not expire while in use."""
+    """Returns the Unix time halfway to the expiry of a JWT. Returns infinity for etcd's simple tokens, which
+    do not expire while in use."""
     if token.count(".") != 2:
         return math.inf
     claims, now = json.loads(urlsafe_b64decode(token.split(".")[1] + "==")), time.time()
@@ -67,14 +70,14 @@ def _renewal_time(token: str) -> float:
 
 
 class _Login:
-    """Keeps the token of one client valid, which aetcd does not."""
+    """Renews the auth token of one client before it expires, which aetcd does not do."""
 
     def __init__(self, user: str, password: str | None) -> None:
         self._request = rpc.AuthenticateRequest(name=user, password=password)
         self._renew_at: float | None = None
 
     async def ensure(self, client: Any) -> None:
-        """Logs in if the client has no token, or an old one. Raises ClientError."""
+        """Logs in if the client has no token, or if its token is due for renewal. Raises ClientError."""
         if client.metadata is not None:
             if self._renew_at is None:
                 self._renew_at = _renewal_time(dict(client.metadata)["token"])
@@ -104,7 +107,8 @@ class _PlainClient(aetcd.Client):  # type: ignore[misc]  # aetcd has no types.
 
 
 class _TlsClient(aetcd.Client):  # type: ignore[misc]  # aetcd has no types.
-    """aetcd has no TLS, so this gives it a channel. It cannot watch: aetcd keeps that part private."""
+    """An aetcd client on a ready-made TLS channel, since aetcd itself has no TLS. It cannot watch, because
+    aetcd's watcher is private."""
 
     def __init__(self, channel: Any, user: str | None, password: str | None) -> None:
         super().__init__()

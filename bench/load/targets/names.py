@@ -21,12 +21,13 @@ def new_prefix() -> str:
 
 
 def caller_name(caller: int) -> str:
-    """Identifies a caller among those of all processes, for a lock or member that it must not share."""
+    """Returns a name for a caller that is unique across all processes, for a lock or group member that it
+    must not share."""
     return f"{_PROCESS}-{caller}"
 
 
 class Prefixed(Openers):
-    """Opens the primitives of a client under a prefix."""
+    """Wraps a client so that the name of every primitive it opens gets a prefix."""
 
     def __init__(self, client: Openers, prefix: str) -> None:
         super().__init__(client.namespace)

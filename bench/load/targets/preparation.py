@@ -1,7 +1,8 @@
 """The calls that a load makes before its warm-up: it writes its keys, and each client makes its first calls.
 
-On a user's cluster these calls keep to ``--rate``, where each key counts as a call. They also have a timeout,
-since a client would wait forever for a cluster that has died. It runs on trio and on asyncio.
+On a user's cluster these calls are limited by ``--rate``, where each key counts as a call. They also have a
+timeout, since a client would wait forever for a cluster that has died. This module runs on trio and on
+asyncio.
 """
 
 from __future__ import annotations
@@ -22,9 +23,10 @@ from quorate.bench.load.runs.workloads import DRAINS, TRANSFERS
 ANSWER_SECONDS: Final = 15.0
 """The timeout of one call. It allows for a failover."""
 BURST_BYTES: Final = 1 << 18
-"""This much is written at once at any rate, so that the default keys cause no wait."""
+"""This many bytes may be written at once whatever the rate, so that preparing the default number of keys
+needs no wait."""
 TASKS_WAITING: Final = 10_000
-"""Tasks that wait in a work queue all the time."""
+"""How many tasks are always waiting in the work queue of a work-queue load."""
 ON_ENTRIES: Final = ("write", "read", "read-sequential", "mixed", "sessions")
 """Workloads that share the map of all entries."""
 _WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sorted-set", "kv", *TRANSFERS)
@@ -38,7 +40,8 @@ def prepared_keys(shape: Shape) -> int:
 
 
 def paced_seconds(shape: Shape, groups: int) -> float:
-    """The longest time that the shape's rate adds to a preparation. Clients register with ``groups``."""
+    """Returns the most seconds that the shape's rate limit adds to the preparation. ``groups`` is the number
+    of groups with which each client registers."""
     if shape.rate is None:
         return 0.0
     first_calls = shape.clients * groups + shape.callers if shape.clients > 1 else 0
@@ -50,7 +53,8 @@ def _burst(shape: Shape) -> int:
 
 
 class Preparation:
-    """The rate limit and the timeout for one process. By default it has neither, and prints nothing."""
+    """Applies a rate limit and a timeout to the calls that one process makes before its warm-up. By default
+    it has neither, and prints nothing."""
 
     def __init__(
         self, rate: float = math.inf, burst: int = 0, timeout: float = math.inf, *, reports: bool = False
@@ -60,22 +64,25 @@ class Preparation:
         self._timeout: Final = timeout
         self._reports: Final = reports
         self._due = -math.inf
-        """When the latest call may begin."""
+        """The time at which the rate limit lets the most recently requested call begin."""
 
     @classmethod
     def of(cls, arguments: LoaderArguments) -> Preparation:
         """The preparation that a load's command line asks for."""
         shape = arguments.shape
         rate = shape.rate if shape.rate and arguments.paces_preparation else math.inf
-        # The first worker prepares alone, and then all others at the same time.
+        # The first worker prepares alone, so it gets the whole rate. The other workers then prepare at the
+        # same time, and share it.
         sharing = shape.processes - 1 if arguments.worker else 1
-        # The harness sees its own servers exit, and may have throttled them.
+        # The harness's own servers need no timeout: it notices when they exit, and it may have throttled
+        # them.
         timeout = math.inf if arguments.pids else ANSWER_SECONDS
         return cls(rate / sharing, _burst(shape) // sharing, timeout, reports=True)
 
     @contextmanager
     def answered(self, after: float = 0.0) -> Iterator[None]:
-        """Raises LoadFailed if the block outlasts ``after`` seconds and the timeout."""
+        """Cancels the block and raises LoadFailed if it takes longer than ``after`` seconds plus the
+        timeout."""
         with anyio.move_on_after(after + self._timeout) as scope:
             yield
         if scope.cancelled_caught:
@@ -103,7 +110,8 @@ class Preparation:
                 show(f"{PROGRESS}preparing: {start + len(batch):,} of {len(names):,} keys written")
 
     async def _wait(self, calls: int) -> None:
-        """A token bucket: even after a stall, at most the burst exceeds the rate."""
+        """Waits until the rate limit allows ``calls`` more calls. It is a token bucket: even after a stall,
+        the rate is exceeded by at most the burst."""
         now = anyio.current_time()
         self._due = max(self._due, now - self._burst / self._rate) + calls / self._rate
         if self._due > now:

@@ -16,21 +16,22 @@ from quorate.bench.load.targets.preparation import paced_seconds
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningCluster:
-    """Both a :class:`~quorate.bench.load.runs.subjects.Subject` and its only cluster."""
+    """A cluster that is already running. It acts both as a :class:`~quorate.bench.load.runs.subjects.Subject`
+    and as that subject's only cluster."""
 
     name: str
     title: str
     target: str
     """The URL, which holds no secret."""
     prefix: str
-    """Begins every name of this run."""
+    """The prefix of every name that this run uses."""
     nodes: int
     groups: int | None
-    """None for a system without groups."""
+    """The number of groups, or None for a system without groups."""
     versions: str
     workloads: frozenset[str]
     module: str
-    """The load generator."""
+    """The Python module of the load generator."""
     remove_names: Callable[[], None]
     """Deletes everything under the prefix. Raises QuorateError."""
     note: str = "a running cluster; the host is that of the load, and the servers' costs are not measured"
@@ -39,15 +40,15 @@ class RunningCluster:
     spreads: bool = True
     options: tuple[str, ...] = OPTIONS
     pids: list[int] = field(default_factory=list)
-    """Empty, so that no load can signal a server."""
+    """Always empty, so that no load can send a signal to a server."""
 
     @property
     def server(self) -> str:
-        """No other subject shares the cluster."""
+        """The subject's own name, since no other subject shares the cluster."""
         return self.name
 
     def missing(self) -> str | None:
-        """None, since the cluster has answered."""
+        """Returns None: the subject is available, since the cluster has already answered."""
         return None
 
     def version(self) -> str:
@@ -55,7 +56,7 @@ class RunningCluster:
         return self.versions
 
     def start(self, directory: Path, nodes: int, groups: int) -> RunningCluster:
-        """Starts nothing."""
+        """Returns this object, since the cluster is already running."""
         return self
 
     def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
@@ -71,11 +72,11 @@ class RunningCluster:
         return arguments.command(HOLDING_MODULE if shape.workload in HOLDING else self.module)
 
     def preparation_s(self, shape: Shape) -> float:
-        """The longest time that the rate adds to the preparation of a load."""
+        """Returns the most seconds that the rate limit adds to the preparation of a load."""
         return paced_seconds(shape, self.groups or 0) if self.paces_preparation else 0.0
 
     def last_words(self) -> str:
-        """Empty: the servers' logs are elsewhere."""
+        """Returns an empty string, because the harness has no access to the servers' logs."""
         return ""
 
     def stop(self) -> None:

@@ -20,7 +20,7 @@ from quorate.bench.load.targets.running import RunningCluster
 from quorate.primitives.errors import QuorateError, Unavailable
 
 _WATCHING: Final = frozenset({"fanout", "lock-contended", "idle_watchers"})
-"""Workloads and options that the client cannot run with TLS."""
+"""The workloads and options that need watches, which the client does not support over TLS."""
 
 
 async def examine(url: str) -> RunningCluster:
@@ -35,7 +35,7 @@ async def examine(url: str) -> RunningCluster:
         members = [member async for member in client.members()]
         try:
             release = (await client.status()).version
-        except ClientError:  # Some releases tell only the user root.
+        except ClientError:  # Some etcd releases report their status only to the user root.
             release = "of an unknown release"
     workloads = ETCD_WORKLOADS - {"recovery"}
     return RunningCluster(
@@ -60,7 +60,8 @@ async def remove_names(url: str, prefix: str) -> None:
         try:
             async with _client(url, number) as client:
                 deleted = True
-                while deleted:  # The last writes of a killed load may follow the first deletion.
+                # Repeat, because the last writes of a killed load may arrive after the first deletion.
+                while deleted:
                     deleted = bool((await client.delete_prefix(prefix.encode())).deleted)
             return
         except Unavailable as error:
@@ -70,7 +71,8 @@ async def remove_names(url: str, prefix: str) -> None:
 
 @asynccontextmanager
 async def _client(url: str, number: int) -> AsyncIterator[Any]:
-    """A client for a block with a timeout. Its errors become QuorateError, and name the address."""
+    """Opens a client for a ``with`` block that has a timeout. Converts its errors to QuorateError, with the
+    address in the message."""
     where = f"etcd at {parse_target(url).addresses[number]}"
     try:
         async with asyncio.timeout(REACH_SECONDS), connect(url, number) as client:

@@ -23,10 +23,11 @@ from quorate.router.client.client import Client, connect
 from quorate.router.shardmap import ShardMap
 
 REMOVE_SECONDS: Final = 30
-"""For one deletion. Deleting a group waits until the sessions of a killed load have expired."""
+"""The timeout of one deletion. It is long because deleting a group waits until the sessions of a killed load
+have expired."""
 _DELETED_AT_ONCE: Final = 32
 _MEMBER_SECONDS: Final = 5
-"""For the other nodes to answer."""
+"""How long to wait for the cluster's other nodes to answer."""
 
 
 async def examine(url: str) -> RunningCluster:
@@ -61,7 +62,8 @@ async def examine(url: str) -> RunningCluster:
 
 async def _with_members(url: str, shard_map: ShardMap) -> str:
     """Adds the other nodes to a URL, so that later loads and the clean-up survive the loss of its node. It
-    adds only those that answer for this cluster: behind a tunnel, their addresses may lead elsewhere."""
+    adds only nodes that answer with this cluster's id: behind a tunnel, their addresses may lead
+    elsewhere."""
     addresses = list(parse_url(url).addresses)
 
     async def add(address: str) -> None:

@@ -1,4 +1,4 @@
-"""Measures Celery on Quorate, beside Redis and RabbitMQ."""
+"""Measures Celery on Quorate, compared with Redis and RabbitMQ."""
 
 from quorate.bench.harness.program import require
 

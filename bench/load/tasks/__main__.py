@@ -22,7 +22,8 @@ from quorate.bench.load.tasks.measuring import Round, measure
 
 
 def table(rounds: Mapping[str, Sequence[Round]]) -> str:
-    """The medians of each broker, and the first broker's as multiples of each other one's."""
+    """Formats a table with the medians of each broker, and the ratios of the first broker to each of the
+    others."""
     medians = {name: [*map(statistics.median, zip(*found, strict=True))] for name, found in rounds.items()}
     rows = [["", "published/s", "run/s", "whole way/s", "one task, ms"]]
     rows += [[name, *(f"{rate:,.0f}" for rate in row[:3]), f"{row[3]:.1f}"] for name, row in medians.items()]

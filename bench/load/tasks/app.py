@@ -1,4 +1,5 @@
-"""The Celery application that is measured. As a program, with a broker's URL and a file, it is the worker."""
+"""The Celery application that is measured. Run as a program with a broker's URL and a file for the timings,
+it starts the worker."""
 
 from __future__ import annotations
 
@@ -19,7 +20,8 @@ TIMES: Final = struct.Struct("dd")
 
 def make_app(url: str, times: Path) -> Any:
     """Returns an application with the task ``note``. Tasks have no result, and are acknowledged after they
-    ran. RabbitMQ gets a quorum queue and confirms each publish, so that it promises what Quorate does."""
+    ran. RabbitMQ gets a quorum queue and confirms each publish, so that it gives the same guarantees as
+    Quorate."""
     app = Celery("bench", broker=url, set_as_current=False, fixups=[])
     app.conf.update(task_acks_late=True, task_ignore_result=True, broker_connection_timeout=60)
     if url.startswith("quorate://"):

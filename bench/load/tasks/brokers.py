@@ -1,4 +1,4 @@
-"""Starts each broker on loopback for the length of a block, which gets the broker's URL."""
+"""Context managers that each run one broker on loopback, and yield its URL."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NODES: Final = 3
 GROUPS: Final = 16
 RABBITMQ_START_SECONDS: Final = 300.0
 _ERLANG_FLAGS: Final = "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false"
-"""Otherwise Erlang listens on all interfaces, and leaves a daemon behind."""
+"""Without these flags, Erlang listens on all interfaces, and leaves an epmd daemon behind."""
 
 
 def _program(name: str, package: str) -> str:
@@ -35,12 +35,13 @@ def _program(name: str, package: str) -> str:
 
 @contextmanager
 def quorate(directory: Path) -> Iterator[str]:
-    """Three nodes."""
+    """Runs a Quorate cluster of three nodes, and yields its URL."""
     cluster = Cluster(directory, free_node_port(NODES), GROUPS, NODES)
     try:
         cluster.start(*cluster.names)
         cluster.wait_until_ready(*cluster.names)
-        # This is the process's client. Left open, it would report that the nodes are gone.
+        # Close the Quorate client that this process shares before the nodes stop. Left open, it would report
+        # that they are gone.
         with Connection(cluster.url(), transport=TRANSPORT, connect_timeout=60).connection.cluster:
             yield cluster.url()
     finally:
@@ -49,7 +50,8 @@ def quorate(directory: Path) -> Iterator[str]:
 
 @contextmanager
 def rabbitmq(directory: Path) -> Iterator[str]:
-    """A cluster of three nodes. Clients use the first, which so leads the queue."""
+    """Runs a RabbitMQ cluster of three nodes, and yields the first node's URL. Clients use that node, so it
+    leads the queue."""
     server, control, epmd = (
         _program(name, "rabbitmq-server") for name in ("rabbitmq-server", "rabbitmqctl", "epmd")
     )
@@ -57,7 +59,8 @@ def rabbitmq(directory: Path) -> Iterator[str]:
     names = [f"{name}@localhost" for name in node_names(NODES)]
     members = [f"cluster_formation.classic_config.nodes.{at} = {name}" for at, name in enumerate(names, 1)]
     members.append("cluster_formation.peer_discovery_backend = classic_config")
-    cookie = directory / ".erlang.cookie"  # Nodes that start together would each write their own.
+    # Written in advance, or else nodes that start together would each write their own cookie.
+    cookie = directory / ".erlang.cookie"
     cookie.touch(0o600)
     cookie.write_text(secrets.token_hex())
     common = {

@@ -15,7 +15,7 @@ from quorate.bench.harness.servers import Servers
 from quorate.bench.load.tasks.app import TIMES, make_app
 
 WARM_UP: Final = 50
-"""The first tasks of a new publisher or worker, which are not measured."""
+"""How many initial tasks of a new publisher or worker are not measured."""
 SINGLES: Final = 100
 """The number of tasks that are sent one at a time."""
 WAIT_SECONDS: Final = 300.0
@@ -29,13 +29,15 @@ class Round(NamedTuple):
     run: float
     """Tasks a second that the worker runs from a full queue."""
     whole: float
-    """Tasks a second from the first publish to the last run, while both go on."""
+    """Tasks per second end to end, from the first publish to the last run, while publisher and worker run
+    concurrently."""
     latency_ms: float
     """The median time from the start of a publish to the run, for a worker that is idle."""
 
 
 def measure(url: str, tasks: int, directory: Path) -> Round:
-    """Starts a worker, and ends it again. Raises RuntimeError if it fails, or runs a task twice."""
+    """Measures one round on the broker at ``url``, with a new worker. Raises RuntimeError if the worker
+    fails, or runs a task twice."""
     file, worker = directory / "times", Servers(directory)
     file.write_bytes(b"")
     sent = 0
@@ -71,7 +73,7 @@ def measure(url: str, tasks: int, directory: Path) -> Round:
                 singles += last_times(1)
         finally:
             worker.stop()
-            pools.reset()  # kombu shares them among all applications with the same URL.
+            pools.reset()  # kombu shares its connection pools among all applications with the same URL.
     return Round(
         publish=tasks / publish_seconds,
         run=tasks / (max(runs) - min(runs)),

@@ -1,4 +1,4 @@
-"""The calls to cancel: every one that waits for something, or holds it for the session.
+"""The calls that the test cancels: every call that waits for something, or holds something for its session.
 
 A :class:`Target` has the calls of one primitive. It keeps the primitive busy with another client, so that the
 calls wait, and knows what the primitive looks like when no call has left a trace.
@@ -28,7 +28,7 @@ from quorate.router.client.openers import Openers
 BUSY_SECONDS: Final = 0.01
 """The longest time for which the other client holds something."""
 ALONE_SECONDS: Final = 0.1
-"""A call that nothing can answer waits for so long at least."""
+"""How long a final check waits to confirm that a call blocks, when nothing should be able to answer it."""
 TASKS: Final = 3
 """Tasks in the work queue, for which the callers contend."""
 PERMITS: Final = 3
@@ -40,43 +40,44 @@ class Stage(NamedTuple):
     """The clients and settings that all targets share."""
 
     client: Openers
-    """Its calls are cancelled."""
+    """The client whose calls are cancelled."""
     other: Openers
     name: str
-    """Every name of a primitive begins with it."""
+    """The prefix of every primitive's name."""
     dice: random.Random
     loses: bool
     """Whether the client also loses its session now and then."""
 
     async def pause(self) -> None:
-        """Waits for a moment."""
+        """Sleeps for a short random time."""
         await anyio.sleep(self.dice.random() * BUSY_SECONDS)
 
 
 class Target:
-    """Calls to one primitive."""
+    """The cancellable calls of one primitive, with the background load and the final check for them."""
 
     def __init__(self, stage: Stage) -> None:
         self.stage: Final = stage
         self.calls: dict[str, Call] = {}
-        """By name."""
+        """The calls to cancel, by name."""
 
     async def undo(self, result: Any) -> None:
-        """Gives back what a call returned that was not cancelled."""
+        """Releases whatever a call acquired if it completed instead of being cancelled."""
         if isinstance(result, Held):
             await result.release()
 
     def works(self) -> Sequence[Call]:
-        """The tasks that keep the primitive busy, until they are cancelled."""
+        """Returns the tasks that keep the primitive busy until they are cancelled."""
         return ()
 
     async def is_clean(self) -> bool:
-        """Whether no trace of a call is left. Raises HistoryViolation for one that will not go away."""
+        """Whether the cancelled calls have left no trace. Raises HistoryViolation for a trace that waiting
+        cannot remove."""
         return True
 
 
 class Guard(Target):
-    """Something that is held in turns."""
+    """A lock or semaphore that the other client keeps acquiring and releasing."""
 
     def __init__(self, stage: Stage, calls: dict[str, Call], busy: Acquirer[Any], acquire_all: Call) -> None:
         super().__init__(stage)
@@ -99,7 +100,7 @@ class Guard(Target):
 
 
 def guards(stage: Stage) -> list[Target]:
-    """Locks of all kinds, permits, and read-write locks."""
+    """Returns the targets for locks of all kinds, semaphores, and read-write locks."""
     client, other, name = stage.client, stage.other, stage.name
     permits, other_permits = (opener.semaphore(name + " pool", permits=PERMITS) for opener in (client, other))
     prices, other_prices = (opener.read_write_lock(name + " prices") for opener in (client, other))
@@ -150,7 +151,7 @@ def guards(stage: Stage) -> list[Target]:
 
 
 def _locks(client: Openers, *names: str) -> Locks:
-    """Several locks, of any client."""
+    """Opens several locks as one multi-lock handle. It works with any kind of client."""
     return Locks(client.lock(names[0])._port, client.namespace, names)
 
 
@@ -199,7 +200,7 @@ class Elements(Target):
 
 
 class Tasks(Target):
-    """A work queue with a few tasks, which all come back."""
+    """A work queue with a few tasks. Every task that a call takes must return to the queue."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
@@ -234,7 +235,7 @@ class Tasks(Target):
 
 
 class Candidates(Target):
-    """An election."""
+    """An election, in which cancelled campaigns must leave no leader or candidate behind."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
@@ -260,7 +261,7 @@ class Candidates(Target):
 
 
 class Members(Target):
-    """A group for which clients want to be the same member."""
+    """A group that both clients try to join under the same member name."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
@@ -345,7 +346,7 @@ class Messages(Target):
 
 
 class Parties(Target):
-    """Two barriers: one for rounds, and one to pass."""
+    """Two barriers: one is used in rounds with ``enter``, and the other is passed with ``wait``."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
@@ -379,7 +380,8 @@ class Parties(Target):
 
 
 async def _pass(barrier: Barrier) -> None:
-    """Passes a barrier. A client that lost its session while it waited has broken it."""
+    """Waits at a barrier, and resets it if it is broken. It breaks when a client loses its session while
+    waiting."""
     try:
         await barrier.wait()
     except BrokenBarrier:
@@ -422,7 +424,8 @@ class Entries(Target):
         await result()
 
     async def is_clean(self) -> bool:
-        if not self.stage.loses:  # A put that was cancelled may take effect. Its entry ends with the session.
+        # A cancelled put may still take effect, and its entry would stay until the session ends.
+        if not self.stage.loses:
             await self._map.clear()
         other, name = self.stage.other, self.stage.name
         sized = (other.map(name + " bound"), other.sorted_map(name + " sorted"), other.tree(name + " tree"))
@@ -471,7 +474,8 @@ class Follower(Target):
 
     async def _append(self) -> None:
         while True:
-            if self._read >= self._appended:  # With entries in stock, no call would wait.
+            # Append only when the consumer has caught up, or else no call would wait.
+            if self._read >= self._appended:
                 with anyio.CancelScope(shield=True):
                     self._appended = await self._log.append(None) + 1
             await self.stage.pause()
@@ -484,7 +488,7 @@ class Follower(Target):
 
 
 def targets(stage: Stage) -> list[Target]:
-    """All of them."""
+    """Returns the targets for all types of primitives."""
     kinds = (Elements, Tasks, Candidates, Members, Messages, Parties, Closed, Entries, Leases, Follower)
     return [*guards(stage), *(kind(stage) for kind in kinds)]
 

@@ -1,7 +1,7 @@
 """Programs whose calls are interrupted at random moments: with threads, on trio and on asyncio.
 
-A result is stored in the statement that makes the call. Python raises between two functions, so a program has
-either the result or the exception.
+A result is stored in the statement that makes the call. Python raises a signal's exception only between
+function calls, so a program gets either the result or the exception.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from quorate.router.client.client import connect
 
 SHORTEST_SECONDS: Final = 0.002
 LONGEST_SECONDS: Final = 1.0
-"""The longest time until a call is interrupted lies between these. It grows until a third of the calls
-complete, so that calls are interrupted at all stages on slow hosts, too."""
+"""The maximum delay before a call is interrupted varies between ``SHORTEST_SECONDS`` and this value. It grows
+until a third of the calls complete, so that calls are interrupted at all stages on slow hosts, too."""
 GROWTH: Final = 1.1
 EPISODE: Final = 200
-"""After so many interruptions, another program goes on with other primitives."""
+"""After this many interruptions, a new program continues with new primitives."""
 CLOSINGS: Final = 10
-"""One of so many interruptions closes the client."""
+"""On average, one in this many interruptions closes the client."""
 
 
 class TimeLimit(Exception):
@@ -46,13 +46,13 @@ class TimeLimit(Exception):
 
 
 def _signal_at(step: int, files: str) -> Callable[[FrameType, str, object], None]:
-    """A profiler that sends ``SIGALRM`` as the main thread enters a function, after ``step`` others. Only
-    those of files with ``files`` in their path count."""
+    """Returns a profile function that raises ``SIGALRM`` when the main thread enters a function, after
+    skipping ``step`` such entries. Only functions in files with ``files`` in their path count."""
     others = iter(range(step))
 
     def enter(frame: FrameType, event: str, _: object) -> None:
         code = frame.f_code
-        # Python runs no signal handler where a coroutine goes on.
+        # Count only fresh calls: Python runs no signal handler at the point where a coroutine resumes.
         begins = event == "call" and frame.f_lineno == code.co_firstlineno
         if begins and files in code.co_filename and next(others, None) is None:
             sys.setprofile(None)
@@ -62,12 +62,13 @@ def _signal_at(step: int, files: str) -> Callable[[FrameType, str, object], None
 
 
 class Program:
-    """The base of the programs of all styles."""
+    """The base class of the test programs, whose calls are interrupted. There is one for threads, trio and
+    asyncio."""
 
     FILES = "/blocking/"
-    """These have the functions through which a result passes to the program."""
+    """A part of the path of the source files whose functions hand a call's result to the program."""
     STEPS = 16
-    """How many of their functions a call enters, about."""
+    """Roughly how many functions in ``FILES`` one call enters."""
 
     def __init__(self, supply: Supply, url: str, interruptions: int, seed: int) -> None:
         self.supply: Final = supply
@@ -75,7 +76,7 @@ class Program:
         self.interruptions: Final = interruptions
         self.dice: Final = Random(seed)
         self.results: Final[dict[int, Any]] = {}
-        """By number of the call."""
+        """The result of each call that completed, by the call's number."""
         self.numbers: Final = count()
         self._longest_seconds = SHORTEST_SECONDS
         self._profiler: Callable[[FrameType, str, object], None] | None = None
@@ -85,12 +86,12 @@ class Program:
         return self.supply.interrupted.total() >= self.interruptions
 
     def seconds(self) -> float:
-        """A time after which to interrupt a call."""
+        """Returns a random delay after which to interrupt a call."""
         return max(1e-5, self.dice.random() * self._longest_seconds)
 
     def send_signal(self) -> None:
-        """Raises ``SIGALRM`` at a random moment, or at a random step of the next call: a result passes to
-        the program in too little time for a timer."""
+        """Schedules ``SIGALRM`` after a random delay, or at a random function entry of the next call. A timer
+        alone would rarely hit the short moment in which a result is handed to the program."""
         if self.dice.random() < 0.5:
             signal.setitimer(signal.ITIMER_REAL, self.seconds())
         else:
@@ -106,7 +107,8 @@ class Program:
         return dict(zip(KINDS, calls, strict=True))
 
     def keep(self, number: int) -> Any:
-        """Notes an element that a call returned. Returns anything else, which is to be given back."""
+        """Records the result of call ``number`` if it is a queue element, and adapts the interruption delay.
+        Returns any other result, which the caller must release."""
         if number in self.results:
             self._longest_seconds = max(self._longest_seconds / GROWTH**2, SHORTEST_SECONDS)
         else:
@@ -122,18 +124,18 @@ class Program:
 
 
 class Threads(Program):
-    """Signals whose handlers raise in the main thread, futures that are cancelled, and clients that another
-    thread closes."""
+    """A blocking program that is interrupted by signals whose handlers raise in the main thread, by cancelled
+    futures, and by another thread that closes its client."""
 
     is_open = False
-    """Whether the signal's handler raises."""
+    """Whether the signal handler should raise an exception now."""
 
     def run(self) -> None:
         with self._handling():
             while not self.is_over():
                 with connect_blocking(self.url) as client:
                     name = f"member {next(self.numbers)}"
-                    with suppress(QuorateError):  # The client is closed in the end.
+                    with suppress(QuorateError):  # ``_close`` closes the client on purpose.
                         member = client.group(self.supply.name + " members").join(name)
                         while not self.is_over() and self.dice.randrange(CLOSINGS):
                             self._interrupt(client, self.calls(client, member), member)
@@ -195,7 +197,7 @@ class Threads(Program):
 
 
 class Loops(Program):
-    """Clients that are closed while tasks wait, and interruptions of the main task."""
+    """An async program whose main task is interrupted, and whose client is closed while other tasks wait."""
 
     async def main(self) -> None:
         while not self.is_over():
@@ -238,7 +240,7 @@ class Loops(Program):
 
 
 class Trio(Loops):
-    """Ctrl-C, which trio raises in the main task."""
+    """A trio program that is interrupted by Ctrl-C, which trio raises in the main task."""
 
     FILES = "/primitives/"
     STEPS = 8
@@ -246,7 +248,7 @@ class Trio(Loops):
     def run(self) -> None:
         # As if the user pressed Ctrl-C when the timer expires.
         previous = signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
-        # Programs that were started in the background ignore it.
+        # Programs that were started in the background ignore SIGINT, so restore its default handler.
         ignored = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
             trio.run(trio.lowlevel.enable_ki_protection(self.main))
@@ -273,7 +275,8 @@ class Trio(Loops):
 
 
 class Asyncio(Loops):
-    """Cancellation of the main task, which is what Ctrl-C does on asyncio."""
+    """An asyncio program that is interrupted by cancelling its main task, which is what Ctrl-C does on
+    asyncio."""
 
     def run(self) -> None:
         asyncio.run(self.main())
@@ -300,9 +303,9 @@ PROGRAMS: Final[dict[str, type[Threads | Trio | Asyncio]]] = {
 
 
 def interrupt_randomly(url: str, interruptions: int, seed: int, style: str) -> tuple[Counter[str], int]:
-    """Runs programs in the main thread until they were interrupted so often, and accounts for what they took.
-    Returns the interruptions by kind, and the number of elements taken. Raises HistoryViolation or
-    QuorateError."""
+    """Runs programs in the main thread until they have been interrupted ``interruptions`` times, and checks
+    that nothing they took is lost. Returns the interruptions by kind, and the number of elements taken.
+    Raises HistoryViolation or QuorateError."""
     interrupted: Counter[str] = Counter()
     taken = 0
     while interrupted.total() < interruptions:

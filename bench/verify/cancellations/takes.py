@@ -5,7 +5,7 @@ are cancelled and clients closed as a result arrives. Meanwhile slots move and l
 element is with the program or in its queue, each message was answered, each task is completed or as if never
 taken, and all locks and permits are free.
 
-:class:`Supply` has what the programs in ``programs.py`` take.
+:class:`Supply` provides the things that the programs in ``programs.py`` take.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ KINDS: Final = ("take", "poll", "message", "task", "permit", "lock")
 """The kinds of things that programs take."""
 PERMITS: Final = 2
 STOCK: Final = 3
-"""So many elements and tasks are there at most, so that calls often wait."""
+"""The most elements, tasks or messages that are available at once. It is small, so that calls often wait."""
 PAUSE_SECONDS: Final = 0.004
-"""The longest pause between two supplies."""
+"""The longest pause between two rounds of refilling."""
 MOVE_SECONDS: Final = 0.3
 """The longest time between two moves of a slot or a leadership."""
 SETTLE_SECONDS: Final = 20.0
@@ -37,14 +37,16 @@ SETTLE_SECONDS: Final = 20.0
 
 
 class Supply:
-    """Provides elements, messages and tasks, moves slots and leaderships, and knows what must be left."""
+    """Provides elements, messages and tasks, and moves slots and leaderships. On exit, checks that nothing
+    was lost."""
 
     def __init__(self, url: str, name: str, seed: int) -> None:
         self.name: Final = name
         self.taken: Final[dict[int, Any]] = {}
-        """The elements that programs took from the queue, by any number of their own."""
+        """The elements that programs took from the queue, keyed by a call number that the program chooses."""
         self.interrupted: Final[Counter[str]] = Counter()
-        self._client: Final[Client] = connect(url, session_timeout=60)  # Tests share slow hosts.
+        # A long timeout, since tests may run on slow, shared hosts.
+        self._client: Final[Client] = connect(url, session_timeout=60)
         self._dice: Final = Random(seed)
         self._is_over: Final = threading.Event()
         self._offered = 0
@@ -103,7 +105,7 @@ class Supply:
         client, dice = self._client, self._dice
         shard_map = client.shard_map()
         groups = sorted(shard_map.groups)
-        with suppress(QuorateError):  # Another change may be under way.
+        with suppress(QuorateError):  # Another change may be in progress.
             if dice.random() < 0.3:
                 group = dice.choice(groups)
                 client.admin("group-transfer", group, dice.choice(shard_map.groups[group].replicas)[1])
@@ -119,7 +121,7 @@ class Supply:
     # --- The account ----------------------------------------------------------------------------------
 
     def _check(self) -> None:
-        """Raises HistoryViolation if something is lost, there twice, or still held."""
+        """Raises HistoryViolation if something is lost, duplicated, or still held."""
         client, name = self._client, self.name
         with client.group(name + " members").join("last") as member:
             for message in self._messages:

@@ -1,7 +1,7 @@
-"""Judges the calls of the workload ``bank``.
+"""Checks the calls of the workload ``bank`` for violations.
 
-An account is one int that starts at 0. Its low bits count its changes, and the others are its balance. So
-each result names a version. Each transfer has an amount of its own, and stores a receipt. If its caller got
+An account is one int that starts at 0. Its low bits count its changes, and the high bits are its balance. So
+each result names a version. Each transfer has a unique amount, and stores a receipt. If its caller got
 no answer, the receipt shows whether it took effect, and the difference between two versions shows when.
 """
 
@@ -20,26 +20,26 @@ VERSIONS: Final = 1 << 20
 
 @dataclass(slots=True)
 class Booking:
-    """One call at the bank."""
+    """One call of the ``bank`` workload, with its effects and its result."""
 
     label: str
     begun_ms: int
     changes: dict[str, int] = field(default_factory=dict)
-    """The money that it adds to each account. A plain write adds 0."""
+    """The amount that the call adds to each account. A plain write adds 0."""
     checked: dict[str, int] = field(default_factory=dict)
-    """By lock, the token that fences it."""
+    """The fencing token that guards the call, by lock."""
     granted: dict[str, int] = field(default_factory=dict)
-    """By lock, the token that it got."""
+    """The fencing token that the call was granted, by lock."""
     values: dict[str, int] = field(default_factory=dict)
-    """By account, the value that it read or wrote."""
+    """The value that the call read or wrote, by account."""
     ended_ms: int | None = None
-    """None: it has no result."""
+    """When the call returned its result, or None if it has no result."""
     is_refused: bool = False
-    """Its error promises that it took no effect."""
+    """Whether the call failed with an error that guarantees that it took no effect."""
 
     @property
     def amount(self) -> int:
-        """The money that it transfers, if any."""
+        """The amount that the call transfers, or 0 if it is not a transfer."""
         return max(self.changes.values(), default=0)
 
 
@@ -48,14 +48,16 @@ class Books:
     """The state of a bank at one moment."""
 
     values: Mapping[str, int]
-    """Of all accounts."""
+    """The stored value of every account."""
     receipts: Mapping[int, Mapping[str, int]]
     """The changes of each transfer, by its amount."""
     claims: Sequence[str] = ()
-    """The prize of each claim. A caller claims one only if it finds no other claim."""
+    """The name of the prize in each stored claim. A caller claims a prize only if it sees no other claim, so
+    a duplicate means write skew."""
 
     def imbalances(self) -> Iterator[str]:
-        """Describes each account whose balance differs from its receipts. Without any, the sum is 0."""
+        """Yields a message for each account whose balance differs from the sum of its receipts. If there is
+        no such account, all balances add up to 0."""
         for account, value in self.values.items():
             due = sum(changes.get(account, 0) for changes in self.receipts.values())
             if value // VERSIONS != due:
@@ -63,7 +65,8 @@ class Books:
 
 
 def violations(calls: Sequence[Booking], books: Books) -> Iterator[str]:
-    """Describes the results that no correct cluster gives. ``books`` were read after all calls."""
+    """Yields a message for each result that a correct cluster cannot give. ``books`` is the state read after
+    all calls."""
     for call in calls:
         if call.is_refused and call.amount in books.receipts:
             yield f"a refused transfer has a receipt: {call}"

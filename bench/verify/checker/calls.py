@@ -10,11 +10,11 @@ from dataclasses import fields, is_dataclass
 from typing import Any, Final
 
 READS: Final = ("linearizable", "sequential", "causal", "stale")
-"""Levels of queries; the first is the default."""
+"""The consistency levels of queries. The first is the default."""
 
 
 class Call:
-    """One call of a process: from its line ``invoke`` to the line that ended it."""
+    """One call of a process, from its ``invoke`` line in the history to the line that completed it."""
 
     __slots__ = (
         "args",
@@ -57,19 +57,21 @@ class Call:
         """Optional fields: ``session``, ``bound_ms``, ``after``, ``watch``, ``key``, ``pinned``,
         ``until_us``."""
         self.line: Final = line
-        """The line on which it began, from 1. Order in time is judged by lines."""
+        """The number of the history line on which the call began, counted from 1. The checker orders calls in
+        time by line numbers."""
         self.end_line: int | None = None
         self.end_us: int | None = None
-        """None: its outcome is unknown."""
+        """When the call ended, or None if its outcome is unknown."""
         self.outcome = "open"
-        """``ok``; ``fail``: it took no effect; ``info`` or ``open``: its outcome is unknown."""
+        """``ok``: the call succeeded. ``fail``: it took no effect. ``info`` or ``open``: its outcome is
+        unknown."""
         self.result: Any = None
         self.error: str | None = None
         self.position: int | None = None
 
     @property
     def is_unknown(self) -> bool:
-        """It may take effect at any later time, or never."""
+        """Whether the call's outcome is unknown, so that it may take effect at any later time, or never."""
         return self.outcome in ("info", "open")
 
     def __repr__(self) -> str:

@@ -1,8 +1,8 @@
 """Models of a register and of one entry of a map.
 
-A cell is (value, revision, minimum revision). The value is frozen, or ``ABSENT``. The revision of the last
-change was above the minimum. An unknown revision is the set of revisions that it cannot be; a later result
-may reveal it.
+A cell is (value, revision, minimum revision). The value is canonical JSON text, or ``ABSENT``. The minimum is
+the highest revision known so far; every later change has a higher one, even if that revision is unknown. An
+unknown revision is stored as the set of revisions that it cannot be; a later result may reveal it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ EMPTY: Final[Cell] = (ABSENT, 0, 0)
 
 
 class CellModel(Model):
-    """A register, or one entry of a map, whose key does not matter here."""
+    """The model of a register, or of one entry of a map. It ignores the entry's key."""
 
     initial: State = EMPTY
 
@@ -51,7 +51,7 @@ class CellModel(Model):
 
 
 def show_cell(cell: Cell) -> str:
-    """The value and its revision, for people."""
+    """Formats a cell's value and revision for a human reader."""
     value, at, _ = cell
     known = f" of revision {at}" if isinstance(at, int) and at > 0 else ""
     return f"{value}{known}" if value else "absent"
@@ -103,7 +103,8 @@ def entry(call: Call, args: list[Any]) -> Effect:
 
 
 def change(value: str, position: int | None) -> Step:
-    """Sets a cell; ``position``: the revision of the change, if known."""
+    """Returns a step that sets the cell to ``value``. ``position`` is the revision of the change, if
+    known."""
 
     def step(cell: Cell) -> Cells:
         if position is None:
@@ -125,7 +126,8 @@ def _there(cell: Cell) -> Cells:
 
 
 def _of(position: int, absent_is: int | None) -> Step:
-    """The cell, if its value can have that revision, which is known from then on."""
+    """Returns a step that accepts a cell only if it can have the revision ``position``, and then records that
+    revision. An empty cell counts as having the revision ``absent_is``."""
 
     def step(cell: Cell) -> Cells:
         value, at, floor = cell
@@ -139,7 +141,8 @@ def _of(position: int, absent_is: int | None) -> Step:
 
 
 def _not_of(position: int, absent_is: int | None) -> Step:
-    """The cell, unless its value certainly has that revision."""
+    """Returns a step that rejects a cell if it certainly has the revision ``position``. If the cell's
+    revision is unknown, the step rules that revision out."""
 
     def step(cell: Cell) -> Cells:
         value, at, floor = cell
@@ -153,7 +156,7 @@ def _not_of(position: int, absent_is: int | None) -> Step:
 
 
 def _not(condition: Step) -> Step:
-    """The cell, unless the condition is true."""
+    """Returns a step that accepts a cell exactly if ``condition`` rejects it."""
     return lambda cell: () if condition(cell) else (cell,)
 
 
@@ -165,7 +168,7 @@ def _then(first: Step, second: Step, *wants: str) -> Effect:
 
 
 def put(call: Call, value: Any) -> Effect:
-    """Sets the cell unconditionally."""
+    """Returns the effect of a call that sets the cell unconditionally."""
     content = freeze(value)
     return Effect(change(content, revision(call, result=call.op in ("put", "set"))), content, wanting())
 
@@ -178,7 +181,8 @@ def _conditional(
     wants: frozenset[Any] | None,
     otherwise: Step | None = None,
 ) -> Effect:
-    """A conditional change that returns whether it was made. ``otherwise``: the step if it was not."""
+    """Returns the effect of a conditional change whose result says whether it was made. ``otherwise`` is the
+    step if it was not made; the default is the negated ``condition``."""
     if not call.is_unknown and not truth(call):
         return Effect(otherwise or _not(condition), changes=False)
 
@@ -189,20 +193,20 @@ def _conditional(
 
 
 def put_if_absent(call: Call, value: Any) -> Effect:
-    """Sets the cell if it is empty."""
+    """Returns the effect of a call that sets the cell only if it is empty."""
     content = freeze(value)
     return _conditional(call, _is(ABSENT), change(content, call.position), content, wanting(ABSENT))
 
 
 def compare(call: Call, old: Any, new: Any, *, or_absent: bool = False) -> Effect:
-    """Sets the cell if its value is ``old``."""
+    """Returns the effect of a call that sets the cell only if its value is ``old``."""
     was, content = freeze(old), freeze(new)
     wants = wanting(was, ABSENT) if or_absent else wanting(was)
     return _conditional(call, _is(was, or_absent=or_absent), change(content, call.position), content, wants)
 
 
 def replace(call: Call, value: Any, expected: Any, *, absent_is: int | None = None) -> Effect:
-    """Sets the cell if its value has the expected revision."""
+    """Returns the effect of a call that sets the cell only if it has the expected revision."""
     at = number(call, expected, "the revision")
     content = freeze(value)
     step = change(content, call.position)
@@ -212,7 +216,8 @@ def replace(call: Call, value: Any, expected: Any, *, absent_is: int | None = No
 
 
 def remove(call: Call, args: list[Any]) -> Effect:
-    """Empties the cell unless it is empty, or has another revision than the expected one."""
+    """Returns the effect of a call that empties the cell. The call changes nothing if the cell is already
+    empty, or if ``args`` names a revision that the cell does not have."""
     step = change(ABSENT, call.position)
     if not args or args[0] is None:
         return _conditional(call, _there, step, ABSENT, None)
@@ -221,7 +226,7 @@ def remove(call: Call, args: list[Any]) -> Effect:
 
 
 def pop(call: Call) -> Effect:
-    """Empties the cell and returns its value; null if it was empty."""
+    """Returns the effect of a call that empties the cell and returns its value, or null if it was empty."""
     if call.is_unknown:
         return remove(call, [])
     got = freeze(call.result)
@@ -236,7 +241,7 @@ def pop(call: Call) -> Effect:
 
 
 def increment(call: Call, args: list[Any]) -> Effect:
-    """Adds to the cell's number; an empty cell counts as 0."""
+    """Returns the effect of a call that adds to the cell's number. An empty cell counts as 0."""
     by = number(call, args[0], "what is added") if args else 1
     got = None if call.is_unknown else number(call, call.result)
 
@@ -279,7 +284,7 @@ def _shown(call: Call) -> str:
 
 
 def _shows(call: Call) -> Step:
-    """The cell, if it matches the entry that the call got."""
+    """Returns a step that accepts a cell only if it matches the value and revision that the call returned."""
     value = _shown(call)
     is_value = _is(value)
     if value == ABSENT or call.result.get("revision") is None:

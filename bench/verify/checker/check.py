@@ -1,4 +1,4 @@
-"""Judges a history part by part, within limits of time and memory."""
+"""Checks a history part by part, within limits of time and memory."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ class Judgement:
     """The verdict on one part of a history."""
 
     check: str
-    """``linearizable``, ``reads``, ``watch`` or ``promise``."""
+    """The check that was made: ``linearizable``, ``reads``, ``watch`` or ``promise``."""
     title: str
-    """The object, and the key if only one was judged."""
+    """The name of the object, plus the key if this part covers only one key."""
     outcome: str
     """``valid``, ``violation`` or ``undecided``."""
     calls: int
@@ -43,13 +43,13 @@ class Judgement:
     reason: str = ""
     """The explanation; empty if valid."""
     blocked: Call | None = None
-    """The call that fits nowhere."""
+    """For a violation, the call that cannot be placed anywhere in a legal order."""
     order: list[Call] = field(default_factory=list)
-    """The order found, or the longest there is."""
+    """The linearization that was found. For a violation, the longest legal order of some of the calls."""
     states: list[str] = field(default_factory=list)
-    """After a violation: the state of the object after each call of the order, for people."""
+    """For a violation, a readable description of the object's state after each call in ``order``."""
     window: list[Call] = field(default_factory=list)
-    """The calls around a violation, in the order of their beginnings."""
+    """The calls around a violation, in the order in which they began."""
     seconds: float = 0.0
     configurations: int = 0
 
@@ -62,16 +62,18 @@ class Verdict:
     calls: int
     """The number of calls in the history."""
     unjudged: int
-    """The number of weaker reads that cannot be judged."""
+    """The number of non-linearizable reads that the checker cannot check."""
 
     @property
     def outcome(self) -> str:
-        """``violation`` if there is one, else ``undecided`` if any part is, else ``valid``."""
+        """The overall outcome: ``violation`` if any part has one, else ``undecided`` if any part is
+        undecided, else ``valid``."""
         found = {judgement.outcome for judgement in self.judgements}
         return next((one for one in (VIOLATION, UNDECIDED) if one in found), VALID)
 
     def worst(self) -> Judgement | None:
-        """The judgement to show: the earliest violation in the history, else an undecided part."""
+        """Returns the judgement to show: the earliest violation in the history, else an undecided part.
+        Returns None if the history is valid."""
         found = [one for one in self.judgements if one.outcome == self.outcome and one.outcome != VALID]
         return min(found, key=lambda one: one.blocked.line if one.blocked else 0, default=None)
 
@@ -84,8 +86,8 @@ def check(
     progress: Callable[[int, int], object] = lambda done, of: None,
 ) -> Verdict:
     """Judges a history. ``seconds`` limits all searches together, ``memory_mb`` each of them. ``progress`` is
-    called after each part with the numbers of judged calls and of all. Raises HistoryFormatError if a result
-    does not fit its operation."""
+    called after each part with the number of calls judged so far and the total. Raises HistoryFormatError if
+    a result does not fit its operation."""
     try:
         return _check(history, seconds, memory_mb, progress)
     except BadResult as error:
@@ -97,7 +99,7 @@ def _check(
     history: History, seconds: float, memory_mb: float, progress: Callable[[int, int], object]
 ) -> Verdict:
     until = monotonic() + seconds
-    # Small parts first: they take little of the common time.
+    # Small parts first: they use little of the shared time budget.
     found = sorted(parts(history.calls), key=lambda part: len(part.calls))
     total = sum(len(part.calls) for part in found)
     judgements = []
@@ -166,8 +168,8 @@ def _behind(order: list[Call]) -> str:
 
 
 def _window(part: Part, order: list[Call], blocked: Call) -> list[Call]:
-    """The calls around a violation: the last changes of the order, calls that overlap the one that fits
-    nowhere, and those that wrote its result."""
+    """Selects the calls to show around a violation: the last changes in ``order``, the calls that overlap
+    ``blocked``, and the calls that wrote or returned the same value as its result."""
     end = blocked.end_line or part.calls[-1].line
     changes = [call for call in order if not OPERATIONS[call.kind][call.op].is_query]
     wanted: dict[int, Call] = {blocked.line: blocked}

@@ -15,10 +15,10 @@ LOSSES: Final = ("removed", "expired")
 PROGRESS: Final = "progress"
 """The event that only says up to which revision the watch is complete."""
 LISTED: Final = "listed"
-"""The event for an entry that was there before the watch."""
+"""The kind of event for an entry that already existed when the watch began."""
 EVENTS: Final = (*CONTENTS, "expired", "cleared", "deleted", LISTED, PROGRESS)
 ANY: Final = "?"
-"""The value of a change whose value is unknown."""
+"""A placeholder for the value of a change that wrote an unknown value. It matches any value."""
 
 
 class Event(NamedTuple):
@@ -33,7 +33,7 @@ class Event(NamedTuple):
 
     @property
     def place(self) -> tuple[int, str]:
-        """Its place in its partition: revision and key."""
+        """The event's position in its partition: its revision and key."""
         return self.revision, self.key
 
     def __str__(self) -> str:
@@ -48,10 +48,10 @@ class Change(NamedTuple):
     call: Call
     key: str
     value: str
-    """``ABSENT``: it removes the key."""
+    """The value that the call writes, or ``ABSENT`` if it removes the key."""
 
     def may_be(self, value: str) -> bool:
-        """Whether it can write this value."""
+        """Whether this change may have written ``value``."""
         return self.value in (value, ANY)
 
 
@@ -76,7 +76,8 @@ def event_of(call: Call) -> Event:
 
 
 def change_of(call: Call) -> Change | None:
-    """The change that the call makes if it takes effect; None: none, or one of all keys."""
+    """Returns the change to one key that the call makes if it takes effect. Returns None if the call changes
+    nothing, or clears all keys."""
     is_change = not OPERATIONS[call.kind][call.op].is_query and call.op != "clear"
     if not is_change or call.outcome == "fail":
         return None

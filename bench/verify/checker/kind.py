@@ -1,4 +1,4 @@
-"""The description of a kind of object."""
+"""Describes a kind of object, such as a map or a lock, to the checker."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from quorate.bench.verify.checker.moves import Model, revision
 
 
 class Shape(NamedTuple):
-    """How an operation is called."""
+    """The signature of an operation: how many arguments it takes, and whether it is a query."""
 
     least: int
-    """The fewest arguments it takes."""
+    """The minimum number of arguments."""
     most: int
     is_query: bool = False
-    """It changes nothing, and may have a read level."""
+    """Whether the operation changes nothing. Only queries may have a consistency level."""
 
 
 def first_argument(call: Call) -> Any:
@@ -30,31 +30,33 @@ class Kind:
     """The checker's description of one type of primitive."""
 
     name: str
-    """The name in histories."""
+    """The name of this kind in histories."""
     operations: Mapping[str, Shape]
-    """Named like the methods of the handle."""
+    """The signature of each operation, by the name of the handle's method."""
     model: Callable[[list[Call]], Model]
-    """Judges an object; it is given all calls on it."""
+    """Builds the model that checks a whole object, from all calls on that object."""
     key_model: Callable[[], Model] | None = None
-    """Judges one key. If a history has no ``whole`` operation, each key is judged by itself, which is much
-    faster."""
+    """Builds the model that checks a single key. If a history has no ``whole`` operation, each key is checked
+    separately, which is much faster."""
     key: Callable[[Call], Any] = first_argument
-    """The key that a call is about, for ``key_model``; None: any or none, so that the call needs no place."""
+    """Returns the key that a call affects, for ``key_model``. It returns None if the call may affect any key
+    or none, so that the call need not be placed in any key's order."""
     whole: frozenset[str] = frozenset()
     """Operations on all keys at once."""
     revisions: frozenset[str] = frozenset()
-    """Changes whose result is their revision."""
+    """The modifying operations whose result is the revision of their change."""
     grants: frozenset[str] = frozenset()
     """Operations whose result is a fencing token."""
     unordered: frozenset[str] = frozenset()
-    """Changes whose revision does not tell their order."""
+    """The modifying operations whose revision does not reveal their order."""
     plain: frozenset[str] = frozenset()
-    """Operations that only ``plain_model`` knows."""
+    """The operations that only ``plain_model`` supports."""
     plain_model: Model | None = None
-    """Judges an object if a call on it is ``plain``."""
+    """The model that checks an object instead of ``model`` if any call on it is in ``plain``."""
 
     def place(self, call: Call) -> int | None:
-        """The revision of a known change, or the token of a grant: both grow in the order of the changes."""
+        """Returns a number that orders a successful change: its revision, or the fencing token of a grant.
+        Both grow in the order of the changes. Returns None if the call has no such number."""
         if call.outcome != "ok" or self.operations[call.op].is_query:
             return None
         if self.grants:

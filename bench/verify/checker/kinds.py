@@ -1,4 +1,4 @@
-"""All kinds of objects in histories: those of ``models``, found by file, and watches."""
+"""All kinds of objects in histories: one for each module in ``models``, plus watches."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ BY_TYPE: Final[dict[str, Kind]] = {
     found.name: import_module(f"{models.__name__}.{found.name}").KIND
     for found in iter_modules(models.__path__)
 }
-"""By the type's name in ``quorate.primitives.registry``."""
+"""Each kind, by the name of its type in ``quorate.primitives.registry``."""
 KINDS: Final[dict[str, Kind]] = {kind.name: kind for kind in BY_TYPE.values()}
-"""By the name that histories use."""
+"""Each kind, by the name that histories use for it."""
 OPERATIONS: Final[dict[str, Mapping[str, Shape]]] = {
     **{name: kind.operations for name, kind in KINDS.items()},
     "watch": {"open": Shape(1, 2), "next": Shape(0, 0)},
 }
-"""By kind, then by name."""
+"""The signature of each operation, by the name of the kind and then of the operation."""
 
 
 def call_error(kind: str, op: str, args: list[object], read: str | None) -> str | None:
-    """The reason why a call is invalid, or None."""
+    """Returns the reason why a call is malformed, or None if it is valid."""
     shapes = OPERATIONS.get(kind)
     if shapes is None:
         return f"unknown kind {kind!r}: one of {', '.join(OPERATIONS)}"

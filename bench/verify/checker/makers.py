@@ -1,8 +1,8 @@
-"""Checks that each event of a partition can have been caused by a call of its own.
+"""Checks that each watch event of a partition can be matched to a distinct call that caused it.
 
 Events happened in the order of their revisions: each between the beginning and the end of its call, and
 before any watch delivered it. If several calls wrote the same value, any of them may have caused the event.
-Only what is wrong for every choice is reported.
+A conflict is reported only if no choice of calls works.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.events import ANY, Change, Event
 
 NEVER: Final = 1 << 62
-"""The end of calls of unknown outcome: a line after all others."""
+"""The end line assumed for calls of unknown outcome. It comes after every real line of the history."""
 
 
 class Conflict(NamedTuple):
@@ -23,17 +23,18 @@ class Conflict(NamedTuple):
 
     reason: str
     calls: list[Call]
-    """The calls that show it; the first one delivered an event."""
+    """The calls that demonstrate the conflict. The first is a watch call that delivered an event."""
 
 
 class _Bound(NamedTuple):
-    """A line before or after which an event happened."""
+    """A bound on an event's time, as a line number in the history."""
 
     line: int
     event: Event
-    """The event that proves it."""
+    """The event from which the bound was derived."""
     call: Call | None
-    """The call that proves it; None: several calls together, or a delivery."""
+    """The call from which the bound was derived. None if it comes from several calls together, or from the
+    event's delivery."""
 
 
 def conflict(
@@ -42,11 +43,11 @@ def conflict(
     placed: Mapping[tuple[int, str], Change],
     unplaced: Mapping[str, Sequence[Change]],
 ) -> Conflict | None:
-    """The conflict among the events of one partition, or None.
+    """Returns a conflict among the events of one partition, or None if there is none.
 
-    ``events`` has each event once, in the order of revisions. ``known``: by the line of an event's call, the
-    line of its first delivery. ``placed``: changes with known revisions. ``unplaced``: the other changes, by
-    key.
+    ``events`` has each event once, in the order of revisions. ``known`` maps the line of an event's call to
+    the line of the event's first delivery. ``placed``: changes with known revisions. ``unplaced``: the other
+    changes, by key.
     """
     classes: dict[tuple[str, str], list[Event]] = {}
     for event in events:
@@ -87,8 +88,9 @@ def _end(call: Call) -> int:
 def _bound(
     alike: Sequence[Event], calls: Sequence[Call], begins: dict[int, _Bound], ends: dict[int, _Bound]
 ) -> None:
-    """Bounds equal events: the first cannot have happened before the earliest of their calls began, the
-    second not before the next one began, and so on; likewise from the last one backwards."""
+    """Adds time bounds for events with the same key and value to ``begins`` and ``ends``. The n-th event
+    cannot have happened before the n-th earliest of ``calls`` began. Likewise, the n-th last event cannot
+    have happened after the n-th latest call ended."""
     for event, call in zip(alike, sorted(calls, key=lambda call: call.line), strict=False):
         begins[event.call.line] = _Bound(call.line, event, call if len(calls) == 1 else None)
     for event, call in zip(reversed(alike), sorted(calls, key=_end, reverse=True), strict=False):
@@ -101,7 +103,8 @@ def _narrowed(
     begins: Mapping[int, _Bound],
     ends: Mapping[int, _Bound],
 ) -> tuple[dict[int, _Bound], dict[int, _Bound]]:
-    """The lines between which each event happened, given the order of events."""
+    """Returns the lower and upper bounds of each event's time, tightened by the order of the events and by
+    their deliveries."""
     lows: dict[int, _Bound] = {}
     highs: dict[int, _Bound] = {}
     low: _Bound | None = None
@@ -122,8 +125,8 @@ def _narrowed(
 def _left_over(
     alike: Iterable[Event], calls: Sequence[Call], lows: Mapping[int, _Bound], highs: Mapping[int, _Bound]
 ) -> Event | None:
-    """An event for which no call is left, or None. By Glover's rule: of the calls that can have caused the
-    next event, take the one that ends first."""
+    """Matches events to calls, and returns the first event for which no call is left, or None. It uses
+    Glover's greedy rule: of the calls that can have caused the next event, take the one that ends first."""
     waiting = sorted(calls, key=lambda call: call.line, reverse=True)
     open_: list[tuple[int, int]] = []
     for event in alike:
