@@ -33,7 +33,7 @@ class _Named:
         )
 
     def may_be_gone(self, put: Operation, until_ms: int, but: Operation | None = None) -> bool:
-        """Whether a deletion other than ``excluded`` may have come after the put and before ``until_ms``."""
+        """Whether a deletion other than ``but`` may have come after the put and before ``until_ms``."""
         return any(
             one.begun_ms <= until_ms and (one.ended_ms is None or one.ended_ms >= put.begun_ms)
             for one in self.deletions

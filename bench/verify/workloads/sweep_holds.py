@@ -70,8 +70,8 @@ class _Turn:
         return await self.record(op, shown, partial(result_of, method, list(args)), *under)
 
     async def record(self, op: str, args: list[Any], call: Callable[[], Awaitable[Any]], *under: Held) -> Any:
-        """Makes and records a call that is valid only while ``grants`` are held. A call that fails counts as
-        unknown, because other callers may have seen it wait."""
+        """Makes and records a call that is valid only while the grants in ``under`` are held. A call that
+        fails counts as unknown, because other callers may have seen it wait."""
         results: list[Any] = []
 
         async def make() -> None:
