@@ -6,15 +6,15 @@ A backup is a file of records, which is written and read from the beginning to t
     ``kind u8 | size u32 | stored size u32 | SHA-256 of the content``, and the content, compressed by zlib
 
 The first record is ``ABOUT``. Each group has a ``GROUP`` record, ``ROWS`` records and a ``GROUP_END``. If a
-group is there twice, only the later one counts. The last record is ``END``. Its content is the SHA-256 of the
+group appears twice, only the later one counts. The last record is ``END``. Its content is the SHA-256 of the
 heads of all others, so nothing can be missing, changed or exchanged unnoticed.
 
-A backup that ``etcdctl`` has saved goes on with zeros up to a multiple of 512 bytes, and the SHA-256 of all
-before. ``etcdctl`` keeps no file without that.
+A backup that ``etcdctl`` has saved continues with zeros up to a multiple of 512 bytes, and the SHA-256 of all
+preceding bytes. ``etcdctl`` discards a file without that trailer.
 
 In a directory with several backups, the content of ``ROWS`` records is in files below ``chunks/``, which all
-backups share. The name of each is its hash. Rows are cut into chunks where their keys say so, so rows that
-have not changed since the last backup give the same chunks again.
+backups share. The name of each is its hash. Chunk boundaries are derived from the hashes of the rows' keys,
+so rows that have not changed since the last backup give the same chunks again.
 """
 
 from __future__ import annotations
@@ -36,27 +36,30 @@ from quorate.shards.storage.store.small_file import sync_directory
 
 MAGIC: Final = b"QUORATE BACKUP\n"
 VERSION: Final = 1
-"""Raise it when an older release could not read the file."""
+"""The version of the file format. Increase it when an older release could not read the file."""
 CONTENT_BYTES_MAX: Final = 8 << 20
-"""Size of a record's content. Nothing larger is read, whatever a file claims."""
+"""The maximum size of a record's content. Nothing larger is read, whatever a file claims."""
 CHUNKS: Final = "chunks"
 """The directory of the shared chunks, beside the backups that use them."""
 _START: Final = struct.Struct(f">{len(MAGIC)}sH")
 _OWN: Final = GROUP_SLOT.to_bytes(2, "big")
 _REMAINS: Final = table_prefix(0, CATALOG_ID, 0, REMAINS)[2:]
-"""What follows the slot in the rows of which a restore puts two into each slot."""
+"""The key prefix, after the slot number, of the catalog's ``REMAINS`` rows. A restore adds two such rows to
+each slot."""
 _HEAD: Final = struct.Struct(">BII32s")
 _SECTOR_BYTES: Final = 512
 _READ_BYTES: Final = 1 << 20
 
 
 def count_entries(keys: Iterable[bytes]) -> int:
-    """How many rows belong to primitives. The others are the group's own, such as sessions and history."""
+    """Counts the keys of rows that belong to primitives. The other rows are the group's own, such as sessions
+    and history."""
     return sum([key[2:4] != _OWN and not key.startswith(_REMAINS, 2) for key in keys])
 
 
 def padding(size: int) -> bytes:
-    """The zeros between a backup of this size and the hash for ``etcdctl``."""
+    """Returns the zeros that go between a backup of this size and the trailing hash that ``etcdctl``
+    expects."""
     return bytes(-size % _SECTOR_BYTES)
 
 
@@ -71,18 +74,18 @@ class Kind:
     ROWS: Final = 3
     """Rows of the group, encoded as in the transfer."""
     SHARED_ROWS: Final = 4
-    """The same, in a shared chunk."""
+    """Like ``ROWS``, but the content is in a shared chunk file."""
     GROUP_END: Final = 5
     """The last row of the group's transfer."""
     END: Final = 6
 
 
 class BackupDamaged(Exception):
-    """The file is no backup, or not a whole one. The message names the place, on one line."""
+    """The file is not a backup, or is incomplete or corrupt. The one-line message says where."""
 
 
 class Record(NamedTuple):
-    """A record, with its place in the file."""
+    """A record, with its offset in the file."""
 
     kind: int
     content: bytes
@@ -93,17 +96,18 @@ class BackupWriter:
     """Writes a backup."""
 
     def __init__(self, file: BinaryIO, chunks: Path | None = None) -> None:
-        """With ``chunks``, rows go there, unless they are there already."""
+        """If ``chunks`` is given, rows are stored as shared files in that directory, and existing files are
+        reused."""
         self._file: Final = file
         self._chunks: Final = chunks
         self._folders: Final[set[Path]] = set()
-        """Where the chunks of this backup are. Their list of files may not be on the disk yet, not even for
-        chunks that an interrupted backup has left."""
+        """The folders that hold this backup's chunks. All must be synced, because even a chunk that an
+        interrupted backup left may not have a durable directory entry yet."""
         self._created: Final[list[Path]] = []
         """The files in ``chunks`` that did not exist before."""
         self._heads: Final = hashlib.sha256()
         self.written_bytes: int = _START.size
-        """Bytes written so far, shared chunks included that did not exist."""
+        """Bytes written so far, including newly created shared chunks."""
         file.write(_START.pack(MAGIC, VERSION))
 
     def add(self, kind: int, content: bytes) -> None:
@@ -125,9 +129,10 @@ class BackupWriter:
         self.add(Kind.END, self._heads.digest())
 
     def abandon(self) -> None:
-        """Deletes the chunks that this backup has brought. They could fill the disk for all later ones."""
+        """Deletes the chunks that this backup created, which could otherwise fill the disk and block all
+        later backups."""
         for path in self._created:
-            with suppress(OSError):  # The error that ended the backup says more.
+            with suppress(OSError):  # The error that ended the backup is the one to report.
                 path.unlink()
 
     def _write(self, head: bytes) -> None:
@@ -136,11 +141,12 @@ class BackupWriter:
         self.written_bytes += len(head)
 
     def _share(self, chunks: Path, digest: bytes, content: bytes) -> int:
-        """Stores a chunk, unless it exists and is whole. Returns the size of its file."""
+        """Stores a chunk, unless it exists and is intact. Returns the size of its file."""
         path = chunk_path(chunks, digest)
         self._folders.add(path.parent)
         with suppress(OSError), open(path, "rb") as file:
-            # A damaged chunk would spoil every new backup, while those replace the good ones.
+            # Verify before reuse: a damaged chunk would spoil every new backup, while retention deletes the
+            # good old ones.
             stored = file.read(CONTENT_BYTES_MAX + 1)
             if _expanded(stored, len(content), digest) is not None:
                 return len(stored)
@@ -169,19 +175,20 @@ def write_durably(path: Path, content: bytes) -> None:
 
 
 class BackupReader:
-    """Reads a backup, and checks every record. The file is opened again for each reading."""
+    """Reads a backup, and checks every record. The file is opened again for each pass."""
 
     def __init__(self, path: Path) -> None:
         self.path: Final = path
 
     def records(self) -> Iterator[Record]:
-        """All records but the last. Raises :class:`BackupDamaged` at the first mistake, and for a file that
-        ends too early."""
+        """Yields all records except the final ``END``. Raises :class:`BackupDamaged` at the first damage, and
+        for a truncated file."""
         for record, _ in self._read(with_rows=True):
             yield record
 
     def shared(self) -> Iterator[bytes]:
-        """The hashes of the shared chunks, without reading those. Raises :class:`BackupDamaged`."""
+        """Yields the hashes of the shared chunks that the backup uses, without reading the chunks. Raises
+        :class:`BackupDamaged`."""
         for record, digest in self._read(with_rows=False):
             if record.kind == Kind.SHARED_ROWS:
                 yield digest
@@ -248,7 +255,8 @@ class BackupReader:
 
 
 def _ends_well(file: BinaryIO) -> bool:
-    """Whether nothing follows the last record, or just what ``etcdctl`` needs."""
+    """Whether the last record is followed by nothing, or only by the padding and hash that ``etcdctl``
+    expects."""
     left = file.tell()
     rest, zeros = file.read(2 * _SECTOR_BYTES), padding(left)
     if not rest:
@@ -263,7 +271,8 @@ def _ends_well(file: BinaryIO) -> bool:
 
 
 def _expanded(stored: bytes, size: int, digest: bytes) -> bytes | None:
-    """Expands a content, but never beyond ``size``. None: it is not what was stored."""
+    """Decompresses a record's content, but never beyond ``size``. Returns None if the result does not match
+    ``size`` and ``digest``."""
     expanding = zlib.decompressobj()
     try:
         content = expanding.decompress(stored, size + 1)

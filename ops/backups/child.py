@@ -1,4 +1,4 @@
-"""The process that saves a scheduled backup. It exits with its node, however that ends.
+"""The process that saves a scheduled backup. It exits when its node does, even if the node is killed.
 
 Otherwise it would keep the directory locked, and the next leader could not save the backup.
 """
@@ -15,7 +15,9 @@ def _exit_at_end_of_input() -> None:
     try:
         os.read(0, 1)  # The node writes nothing.
     finally:
-        os._exit(1)  # The main thread may wait for a file server. The next backup removes what is left.
+        # Exit abruptly, because the main thread may be stuck on a file server. The next backup removes
+        # leftover files.
+        os._exit(1)
 
 
 def run() -> None:

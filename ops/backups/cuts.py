@@ -15,8 +15,9 @@ slot, or if a group was created meanwhile, because that group did not pause.
 
 A cursor stays on its node when the leadership moves. If the node dies, all groups need a new cut.
 
-A cluster that has never run such a transaction needs no cut. A group that has a trace of one refuses to be
-read without a cut. So a backup without a cut has no part of any, even if the first one runs meanwhile.
+A cluster that has never run such a transaction needs no cut. A group that has taken part in one refuses to be
+read without a cut. So a backup without a cut contains no part of such a transaction, even if the first one
+runs meanwhile.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ from quorate.shards.node.offline.restoring import slots_missing
 
 PAUSE_MS: Final = 2000
 PAUSE_MS_A_GROUP: Final = 10
-"""The first try's pause expires after ``PAUSE_MS``, and this much for each group."""
+"""On the first attempt, the pause expires after ``PAUSE_MS`` plus this much for each group."""
 KEEP_S: Final = 5.0
 """How often a backup tells the nodes that it still needs their cursors."""
 _AT_ONCE: Final = 50
@@ -53,7 +54,7 @@ class CutLost(Exception):
 
 
 async def is_cut_needed(client: Client, groups: Iterable[int]) -> bool:
-    """Returns whether one of the groups has had a part in a transaction across groups. Raises Failure."""
+    """Returns whether one of the groups has taken part in a transaction across groups. Raises Failure."""
     for group in sorted(groups):
         if await _probe(client, group):
             return True
@@ -70,13 +71,13 @@ async def _probe(client: Client, group: int) -> bool:
 
 
 class Cut:
-    """One try to open and read a cut. The methods raise :class:`CutLost` and Failure."""
+    """One attempt to open and read a cut. The methods raise :class:`CutLost` and Failure."""
 
     def __init__(self, client: Client) -> None:
         self._client: Final = client
         self._id: Final = secrets.randbits(62)
         self._tokens: Final[dict[int, bytes]] = {}
-        """The pause of each group that has not resumed yet."""
+        """By group: the token of its pause, until the group has resumed."""
         self._nodes: Final[dict[int, int]] = {}
         """The node of each cursor that has not been read to its end, by group."""
         self._used: Final[set[int]] = set()
@@ -117,7 +118,8 @@ class Cut:
         del self._tokens[group]
 
     async def piece(self, group: int, number: int) -> bytes:
-        """Returns a piece of a group's state; no bytes if its node has lost the cursor."""
+        """Returns the piece of a group's state with this number, or empty bytes if the node has lost the
+        cursor."""
         if trio.current_time() - self._kept_s >= KEEP_S:
             self._kept_s = trio.current_time()
             await _for_each(sorted(set(self._nodes.values())), self._keep)

@@ -50,14 +50,16 @@ from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
-"""A journal that gets no record for this time has no active process."""
+"""If a journal gets no new record for this long, no process is active on it."""
 _PAUSE_S: Final = 0.01
 _OVERTAKEN: Final = re.compile(r"does not end with the record|journal\w*_pkey")
-"""The errors of an append behind another writer's, and at the same time as it."""
+"""Matches the errors of an append that conflicts with another writer's, whether that came earlier or at the
+same time."""
 
 
 class _Workplace:
-    """A journal, and a temporary cache. See :class:`quorate.shards.storage.database.follower.Caches`."""
+    """The journal and the temporary cache that a restore or recovery works on. Implements
+    :class:`quorate.shards.storage.database.follower.Caches`."""
 
     def __init__(self, journal: PostgresJournal, cache: CacheDirectory) -> None:
         self.journal: Final = journal
@@ -97,18 +99,20 @@ def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
 def restore(
     path: Path, url: str, schema: str, groups: int | None, *, lock_wait_s: float | None
 ) -> tuple[Summary, Restored]:
-    """Founds a cluster in a schema that has none, with everything in a backup. After an interruption, no
+    """Bootstraps a cluster from a backup, in a schema that has no cluster. After an interruption, no
     process serves from the schema until this is repeated. Raises ``BackupDamaged``, Failure."""
     with _workplace(url, schema) as place:
         journal, locks = place.journal, OldLocks(lock_wait_s)
         with suppress(NoJournal):
             _unused(journal)
-        # Reading the backup may take minutes, in which a process would found an empty cluster here.
+        # Claim the schema first: reading the backup may take minutes, during which a process could bootstrap
+        # an empty cluster here.
         successor = successor_id(Reading(path).cluster(), int(time.time() * 1000))
         finish(journal.create(Record(1, bytes(16), successor, 0, UNFINISHED)))
-        _unused(journal)  # A process may have been quicker.
+        _unused(journal)  # A process may have bootstrapped a cluster first.
         store, store_id = place.new_store(), secrets.token_bytes(16)
-        wishes = Wishes(groups, ordering=RAFT)  # The number of replicas stays, for the way back to Raft.
+        # Keeps the backup's number of replicas, in case the cluster moves back to Raft.
+        wishes = Wishes(groups, ordering=RAFT)
         try:
             summary, restored, admission = fill(
                 path, store, NODE_NAME, store_id, wishes, lock_wait_s=lock_wait_s
@@ -123,7 +127,8 @@ def restore(
 
 
 def _unused(journal: PostgresJournal) -> JournalState:
-    """The journal of an unfinished restore. Raises Failure if the schema has a cluster."""
+    """Returns the journal's state if it holds only an unfinished restore. Raises Failure if the schema has a
+    cluster."""
     state = finish(journal.look())
     if state.head.base:
         raise Failure(
@@ -141,8 +146,8 @@ def recover(
     lock_wait_s: float | None,
     classes: Classes | None = None,
 ) -> bool:
-    """Makes what the journal has the whole cluster, under a new id. Returns False unless the user
-    confirms. Raises Failure."""
+    """Recovers the cluster from the records that the journal still has, under a new cluster id. Returns False
+    if the user does not confirm. Raises Failure."""
     with _workplace(url, schema) as place:
         journal = place.journal
         state = _quiet(journal)
@@ -189,7 +194,8 @@ def recover(
 
 
 def _quiet(journal: PostgresJournal) -> JournalState:
-    """The journal, unless a process appends to it. Raises Failure."""
+    """Returns the journal's state after checking that no process is appending to it. Raises Failure if one
+    is."""
     before = finish(journal.look())
     time.sleep(max(0.0, QUIET_S - before.head_age_ms / 1000))
     state = finish(journal.look())

@@ -16,7 +16,8 @@ from quorate.router.session.settings import SessionSettings
 
 
 class OldLocks:
-    """Create it when the old cluster has stopped, and before the work, whose time then counts."""
+    """Waits for the old cluster's locks to expire. Create it once the old cluster has stopped, and before the
+    restore or recovery begins, so that their duration counts towards the wait."""
 
     def __init__(self, wait_s: float | None) -> None:
         """``wait_s`` is the value of ``--lock-wait``."""
@@ -24,8 +25,8 @@ class OldLocks:
         self._began_s: Final = time.monotonic()
 
     def outlast(self, lease_ms: int) -> None:
-        """Waits until they have expired. ``lease_ms`` is the longest lease in the data. That may lack whole
-        sessions, so the default timeout always counts."""
+        """Waits until the old cluster's locks have expired. ``lease_ms`` is the longest lease in the data.
+        The data may lack entire sessions, so the default session timeout is always a lower bound."""
         known_s = max(lease_ms, SessionSettings().timeout_ms) / 1000
         left_s = self._began_s + (known_s if self._wait_s is None else self._wait_s) - time.monotonic()
         if left_s > 0:

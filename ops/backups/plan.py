@@ -1,4 +1,4 @@
-"""The plan of the backups that a cluster saves by itself, as the nodes' settings have it."""
+"""The schedule of a cluster's automatic backups, as given in the nodes' settings."""
 
 from __future__ import annotations
 

@@ -45,11 +45,11 @@ class Summary(NamedTuple):
     path: Path
     cluster: str
     time: float
-    """When it was begun, in seconds since 1970."""
+    """When the backup was started, in seconds since 1970."""
     groups: int
-    """Without group 0."""
+    """The number of groups, not counting group 0."""
     entries: int
-    """Rows of primitives."""
+    """The number of rows that belong to primitives."""
     size: int
     """Bytes of all rows."""
 
@@ -74,7 +74,8 @@ class Reading:
         self._about: dict[str, Any] = {}
         self._groups: Final[dict[GroupId, Group]] = {}
         self.removed: Final[list[GroupId]] = []
-        """After all steps: the groups that were removed while they were saved. Others have their slots."""
+        """The groups that were removed while they were being saved; other groups took over their slots.
+        Filled in when :meth:`steps` has finished."""
 
     def steps(self) -> Iterator[tuple[Group, list[tuple[bytes, bytes]]]]:
         """Yields each group once without rows, when it begins, and then with each batch of its rows. Raises
@@ -136,7 +137,7 @@ class Reading:
         return bytes.fromhex(self._about["cluster"])
 
     def summary(self) -> Summary:
-        """Sums up the backup. Call it after all steps."""
+        """Returns the backup's totals. Call it after :meth:`steps` has finished."""
         groups = self._groups.values()
         return Summary(
             self._reader.path,
@@ -149,7 +150,7 @@ class Reading:
 
 
 def newest(path: Path) -> Path:
-    """The newest backup in a directory, or the file itself. Raises Failure."""
+    """Returns the newest backup if ``path`` is a directory, and otherwise ``path`` itself. Raises Failure."""
     try:
         if not path.is_dir():
             return path
@@ -173,7 +174,7 @@ def verify(path: Path) -> Summary:
 def restore(
     path: Path, data: Path, name: str, wishes: Wishes, *, lock_wait_s: float | None = None
 ) -> tuple[Summary, Restored]:
-    """Creates the data directory of a node that is the whole cluster, with everything in a backup. If that
+    """Creates the data directory of a single-node cluster from a backup. If that
     fails or is interrupted, the directory is left as it was. Raises :class:`BackupDamaged`, Failure."""
     existed, locks = data.exists(), OldLocks(lock_wait_s)
     with reported_as(Failure, DirectoryRefused, StoreDamaged):
@@ -234,8 +235,8 @@ def fill(
 
 
 def _remove_unfinished(data: Path) -> None:
-    """Deletes what an interrupted ``restore`` has left. Raises Failure if the directory is in use, or has
-    something else."""
+    """Deletes what an interrupted ``restore`` has left. Raises Failure if the directory is in use, or holds a
+    store that is not an unfinished restore."""
     if not any((data / one).exists() for one in ("rocks", "founding", "admission", "damaged", "removed")):
         return
     if not StoreDirectory.is_being_restored(data):
@@ -252,7 +253,7 @@ def _remove_unfinished(data: Path) -> None:
 
 
 def _clear(data: Path) -> None:
-    """Deletes what ``restore`` has created. The mark that it is unfinished goes last."""
+    """Deletes what ``restore`` has created. The ``unfinished`` marker file is deleted last."""
     shutil.rmtree(data / "rocks", ignore_errors=True)
     for name in ("admission", "damaged", "recovering", "store", "times", "unfinished"):
         (data / name).unlink(missing_ok=True)

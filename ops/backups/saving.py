@@ -35,12 +35,13 @@ CHUNK_BYTES: Final = 512 << 10
 _CHUNK_BYTES_MIN: Final = CHUNK_BYTES // 4
 _CHUNK_BYTES_MAX: Final = CHUNK_BYTES * 4
 _TRIES_MAX: Final = 10
-"""How often a group is read from the beginning, or groups are read again whose slots have moved."""
+"""The maximum number of attempts to read a group from the beginning, or to reread groups whose slots have
+moved."""
 _PAUSE_S: Final = 0.2
 _ROW: Final = struct.Struct(">II")
 
 Tell = Callable[[tuple[int, int]], object]
-"""Takes how many groups are saved, and of how many."""
+"""A progress callback. It receives (groups saved, total groups)."""
 
 
 class Saved(NamedTuple):
@@ -49,7 +50,7 @@ class Saved(NamedTuple):
     path: Path
     groups: int
     entries: int
-    """Rows of primitives."""
+    """The number of rows that belong to primitives."""
     size: int
     """Bytes of all rows."""
     written: int
@@ -67,7 +68,7 @@ async def save(
     directory share the rows that have not changed. A file that exists is replaced once the new one is
     complete.
 
-    Each group is saved as it is at one moment, but groups at different ones. The backup has all of a
+    Each group is saved as of a single moment, but that moment differs between groups. The backup has all of a
     transaction or none; see ``cuts.py``. ``keep``: how many backups the directory keeps. ``tell`` is called
     before each group. Raises Failure.
     """
@@ -95,11 +96,12 @@ async def save(
 
 @contextmanager
 def _destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
-    """The path of the new backup, and of the chunks that it shares with others, if any."""
+    """Yields the path of the new backup, and the directory of shared chunks or None. If ``target`` is a
+    directory, it stays locked during the block."""
     if target.is_symlink():
         refuse_links(target.parent, lambda name: name == target.name)
     if not target.is_dir():
-        if target.exists() and not target.is_file():  # The new file would take its place.
+        if target.exists() and not target.is_file():  # The new file would replace the device or pipe.
             raise Failure(f"{target} is a device or a pipe: save the backup to a file or a directory")
         yield (target.resolve() if target.is_symlink() else target), None
         return
@@ -112,7 +114,7 @@ def locked(directory: Path) -> Iterator[None]:
     """Locks a directory, so that no other process saves or removes backups there. Raises Failure."""
     refuse_links(directory, _is_of_backups)
     try:
-        # The owner's scheduled backups must be able to use what root leaves.
+        # Files that root creates here must stay usable for the directory owner's scheduled backups.
         lock = DirectoryLock(directory / "lock", lambda: give_to_owner(directory, _is_of_backups))
     except AlreadyLocked as error:
         holder = "another process" if error.holder is None else f"process {error.holder}"
@@ -140,7 +142,8 @@ def _is_of_backups(name: str) -> bool:
 
 @contextmanager
 def _new_file(path: Path) -> Iterator[BinaryIO]:
-    """A file that gets its name at the end of the block, when it is durable. After an error there is none."""
+    """Yields a temporary file, which is synced and renamed to ``path`` at the end of the block. After an
+    error it is deleted."""
     part = path.with_name(f".{path.name}{PART_SUFFIX}")
     with open(open_to_write(part, os.O_WRONLY), "wb") as file:
         if not _is_mine(file, part):
@@ -159,14 +162,16 @@ def _new_file(path: Path) -> Iterator[BinaryIO]:
 
 
 def _is_mine(file: BinaryIO, part: Path) -> bool:
-    """Locks the open file ``part``. Two writers would replace a good backup with a mixture of theirs."""
+    """Tries to lock the open file ``part``, and returns whether this process may write it. Without the lock,
+    two writers could replace a good backup with a mixture of their data."""
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     except OSError:
         return True  # The file system has no locks.
-    return part.exists() and os.path.samestat(os.fstat(file.fileno()), part.stat())  # Not renamed meanwhile.
+    # Checks that another writer has not renamed the file meanwhile.
+    return part.exists() and os.path.samestat(os.fstat(file.fileno()), part.stat())
 
 
 class Saving:
@@ -188,7 +193,7 @@ class Saving:
 
     @property
     def entries(self) -> int:
-        """Rows of primitives."""
+        """The number of saved rows that belong to primitives."""
         return sum(entries for entries, _ in self._sizes.values())
 
     @property
@@ -197,7 +202,8 @@ class Saving:
         return sum(size for _, size in self._sizes.values())
 
     async def run(self) -> None:
-        """Saves all groups. Group 0 comes last, since it must know all moves that the others know."""
+        """Saves all groups. Group 0 comes last, so that its saved state includes every slot move that the
+        other groups have seen."""
         shard_map = await self._client.shard_map()
         about: dict[str, Any] = {"cluster": shard_map.cluster_id.hex(), "time": time.time()}
         await self._add(Kind.ABOUT, json.dumps(about).encode())
@@ -215,8 +221,8 @@ class Saving:
         await self._group(SYSTEM_GROUP)
 
     async def _together(self) -> None:
-        """Saves the data groups from one cut. A group of an earlier try that has since been removed stays in
-        the file. It does no harm, since the cut has its slots at later epochs."""
+        """Saves the data groups from one cut. A group that an earlier attempt saved, and that has since been
+        removed, stays in the file. It does no harm, since the cut has its slots at later epochs."""
         for tries in range(1, _TRIES_MAX + 1):
             cut = Cut(self._client)
             try:
@@ -254,7 +260,8 @@ class Saving:
             missing = slots_missing(head.slots for head in self._heads.values())
             if not missing:
                 break
-            # They moved from a group that was read after the move to one that was read before it.
+            # The missing slots moved from a group that was read after the move to one that was read before
+            # it.
             shard_map = await self._client.shard_map()
             groups = {shard_map.group(slot) for slot in missing}
         else:
@@ -267,19 +274,20 @@ class Saving:
                 async with aclosing(_rows(read)) as rows:
                     await self._store(group, rows)
                 return
-            except _Lost:  # The group has another leader, which begins again.
+            except _Lost:  # The group has a new leader, so the transfer must start again.
                 await trio.sleep(_PAUSE_S)
             except Failure as error:
                 if error.code != NOT_FOUND:
                     raise
-                return  # The group was removed. Others have its slots.
+                return  # The group was removed, and other groups have its slots.
         raise Failure(f"the leader of group {group} changes all the time")
 
     async def _store(self, group: int, rows: AsyncIterator[tuple[bytes, bytes]]) -> None:
-        """Saves the state of a group. Raises :class:`_Lost` if that has to begin again."""
+        """Saves the state of a group. Raises :class:`_Lost` if the transfer must start again."""
         _, head = await anext(rows)
         await self._add(Kind.GROUP, group.to_bytes(4, "big") + head)
-        # A reader forgets the earlier state of the group here, even if this one is never finished.
+        # At a GROUP record, a reader discards any earlier copy of the group, even if the new copy is never
+        # finished. So do the same here.
         self._heads.pop(group, None)
         self._sizes.pop(group, None)
         chunk: list[bytes] = []
@@ -306,8 +314,8 @@ class Saving:
 
 
 def is_last(key: bytes, size: int, chunk_size: int) -> bool:
-    """Whether a chunk ends with this row. That depends on the row rather than on those before it, so chunks
-    begin at the same rows again after others have changed."""
+    """Whether a chunk ends with this row. That depends mainly on the row's key and size, not on earlier rows,
+    so later boundaries stay the same when some rows change."""
     if chunk_size < _CHUNK_BYTES_MIN:
         return False
     drawn = xxhash.xxh3_64_intdigest(key) >> 32
@@ -316,7 +324,8 @@ def is_last(key: bytes, size: int, chunk_size: int) -> bool:
 
 async def _rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple[bytes, bytes], None]:
     """Yields the rows of a group's transfer, as key and encoded row. The first and the last one have an empty
-    key, and a value that is no row. ``read`` returns the piece with a number."""
+    key, and carry the transfer's head and end instead of a row. ``read(n)`` returns the transfer's ``n``-th
+    piece."""
     number, buffer = 0, b""
     is_first = True
     while True:

@@ -1,8 +1,9 @@
 """Backups that the cluster saves by itself: ``backup = "DIR every 24h keep 7"`` in the nodes' settings.
 
 The node that leads group 0 saves them, in a process of its own. It notes in the cluster's state when it
-begins, and the outcome. So another leader knows whether the next backup is due, and whether the node that
-saves one is still there. If the leader begins none, since it lacks the setting, another node notes a failure.
+begins, and the outcome. So another leader knows whether the next backup is due, and whether the node that is
+saving a backup is still up. If the leader starts no backup, because it lacks the setting, another node notes
+a failure.
 """
 
 from __future__ import annotations
@@ -51,15 +52,15 @@ def is_due(plan: Plan, last: Backup | None, now_s: float, node: str, running: se
 
 
 def _is_missed(plan: Plan, last: Backup | None, now_s: float) -> bool:
-    """Whether an interval has passed with neither a new backup nor an error. A node that is still saving
-    notes an error by then."""
+    """Whether a whole interval has passed with neither a new backup nor an error. A backup that is merely
+    slow would have recorded an error by then."""
     return last is None or (last["error"] is None and abs(now_s - last["began"]) >= plan.every_s)
 
 
 def _can_write(directory: Path) -> bool:
     """Whether this process may save backups in ``directory``, or create it."""
     if os.path.exists(directory / "lock") and not os.access(directory / "lock", os.W_OK):
-        return False  # Another user has saved there, perhaps that of a host with other ids.
+        return False  # Another user owns the backups, perhaps because another host uses different user ids.
     while not os.path.exists(directory):
         directory = directory.parent
     return os.access(directory, os.W_OK | os.X_OK)
@@ -71,7 +72,7 @@ def _create(directory: Path) -> None:
         return
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for parent in directory.parents:
-        with suppress(PermissionError):  # Nothing was created in one that cannot be read.
+        with suppress(PermissionError):  # We cannot have created anything in a directory that we cannot read.
             sync_directory(parent)
 
 
@@ -88,7 +89,7 @@ class ClusterNode(Protocol):
 
     @property
     def follows_cluster(self) -> bool:
-        """Whether the node is connected to another one that leads group 0, and may log records there."""
+        """Whether this node is connected to another node that leads group 0, and so may log records there."""
 
     @property
     def connected_names(self) -> set[str]:
@@ -99,12 +100,12 @@ class ClusterNode(Protocol):
 
 
 class Schedule:
-    """Saves a node's share of the backups."""
+    """Saves the scheduled backups while this node leads group 0."""
 
     def __init__(
         self, plan: Plan, name: str, address: str, node: ClusterNode, tls: Tls | None = None
     ) -> None:
-        """``address`` is that of the node ``name`` for clients. ``tls`` are the node's certificates."""
+        """``address`` is the client address of the node ``name``. ``tls`` holds the node's certificates."""
         self._plan: Final = plan
         self._name: Final = name
         self._url: Final = f"quorate://{address}"
@@ -112,12 +113,13 @@ class Schedule:
         self._tls: Final = tls or Tls()
 
     async def run(self) -> None:
-        """Saves backups when they are due, until cancelled. Warns at once if this node could write none: its
-        turn may come much later."""
-        # In a thread, like all that touches the directory: a file server may not answer.
+        """Saves backups when they are due, until cancelled. Warns at once if this node cannot write to the
+        directory, since it may become the leader much later."""
+        # All access to the directory runs in a thread, because a file server may hang.
         if not await trio.to_thread.run_sync(_can_write, self._plan.directory, abandon_on_cancel=True):
             log.warning("this node cannot write backups", directory=str(self._plan.directory))
-        # Enough for a leader with the setting to begin, also if its clock is a little behind.
+        # Long enough for a leader that has the setting to start the backup, even if its clock is a little
+        # behind.
         patience_s = min(RETRY_S, self._plan.every_s / 2)
         missed_s = 0.0
         while True:
@@ -134,7 +136,8 @@ class Schedule:
             await trio.sleep(LOOK_S)
 
     async def _note_missed(self) -> None:
-        """Tries only once: by a later attempt, another leader may have begun a backup."""
+        """Records that the leader did not start a due backup. Tries only once, because by a retry another
+        leader may have started one."""
         error = "the node that leads group 0 has not begun it; give every node the same `backup` setting"
         log.error(f"the scheduled backup failed: {error}")
         outcome = self._begun()
@@ -157,7 +160,7 @@ class Schedule:
     async def _save(self) -> None:
         outcome = self._begun()
         if await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:
-            return  # Perhaps another node leads by now.
+            return  # Another node may be the leader by now.
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._until_replaced, nursery.cancel_scope)
             async with trio.open_nursery() as saving:
@@ -179,10 +182,11 @@ class Schedule:
 
     async def _note(self, outcome: Backup) -> None:
         while await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:  # noqa: ASYNC110
-            await trio.sleep(_PAUSE_S)  # Group 0 elects a leader.
+            await trio.sleep(_PAUSE_S)  # Wait for group 0 to elect a leader.
 
     async def _note_overdue(self, begun: Backup) -> None:
-        """Raises the alarm once the backup holds up the next one. It goes on, since it may only be slow."""
+        """Records an error once the backup has run for a whole interval and delays the next one. The backup
+        continues, since it may only be slow."""
         await trio.sleep(self._plan.every_s)
         error = (
             f"it has not ended within its interval of {self._plan.every_s:.0f} s; check that "
@@ -192,7 +196,8 @@ class Schedule:
         await self._note({**begun, "error": error})
 
     async def _until_replaced(self, scope: trio.CancelScope) -> None:
-        """Cancels the backup if another node has begun one, because that node took this one for lost."""
+        """Cancels this backup when another node starts its own, which it does if it considers this node
+        down."""
         while True:
             await trio.sleep(_PAUSE_S)
             if self._node.settings[Setting.BACKUP]["node"] != self._name:
@@ -200,8 +205,8 @@ class Schedule:
                 scope.cancel()
 
     async def _run_command(self) -> tuple[dict[str, Any], str | None]:
-        """Saves a backup in another process, so that this one goes on serving. Returns the fields that it
-        printed, and its error."""
+        """Saves a backup in a child process, so that this process keeps serving. Returns the fields that the
+        child printed, and its error message or None."""
         try:
             await trio.to_thread.run_sync(_create, self._plan.directory, abandon_on_cancel=True)
         except OSError as error:

@@ -16,8 +16,8 @@ from quorate.router.client.client import Client
 
 
 async def stream_backup(client: Client, send: Callable[[bytes], Awaitable[None]]) -> bytes:
-    """Hands a backup to ``send``, and reads on only when that returns. Returns the hash that must follow.
-    Raises QuorateError."""
+    """Streams a backup to ``send``, and reads more only when ``send`` returns. Returns the hash that must
+    follow the backup. Raises QuorateError."""
     buffer, digest = io.BytesIO(), hashlib.sha256()
     writer = BackupWriter(buffer)
 
@@ -30,7 +30,7 @@ async def stream_backup(client: Client, send: Callable[[bytes], Awaitable[None]]
         return data
 
     async def add(kind: int, content: bytes) -> None:
-        # The node goes on while a thread compresses.
+        # Compress in a thread, so that the node keeps serving.
         await send(await trio.to_thread.run_sync(written, lambda: writer.add(kind, content)))
 
     try:

@@ -11,17 +11,17 @@ from quorate.router.wire.answers import AccessList, AccessPage
 from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS
 
 Ask = Callable[..., Awaitable[Any]]
-"""Runs an administrator's operation."""
+"""A function that sends an admin operation to the cluster and returns its answer."""
 ListName = Literal["users", "roles", "tokens"]
 
 
 async def access_summary(ask: Ask) -> AccessPage:
-    """Whether access control is on, who the caller is, and the number of users."""
+    """Fetches whether access control is on, who the caller is, and the number of users."""
     return await _page(ask, None, "")
 
 
 async def access_rows(ask: Ask, listed: ListName) -> list[Any]:
-    """All rows of a list."""
+    """Fetches all users, roles or tokens, page by page."""
     rows: list[Any] = []
     behind: str | None = ""
     while behind is not None:
@@ -35,7 +35,8 @@ async def _page(ask: Ask, listed: ListName | None, behind: str) -> AccessPage:
     try:
         page: AccessPage = await ask("access", listed or "", behind)
     except (Failure, ProtocolError) as error:
-        # The leader of an older release has only the whole answer, which would repeat earlier pages.
+        # A leader of an older release cannot page, so ask it for the whole list. Do that only for the first
+        # page, since it would repeat earlier pages.
         if OTHER_ARGUMENTS not in str(error) or behind:
             raise
         whole: AccessList = await ask("access")

@@ -38,12 +38,12 @@ class Absent(Enum):
 
 
 ABSENT: Final = Absent.ABSENT
-"""The default of an optional value, since None is a value."""
+"""The default of an optional value argument. None cannot serve for that, because it is a valid value."""
 
 
 def read_by(parse: Callable[[str], T], shown: str) -> Parameter:
-    """An argument or option with the parser ``parse``, which raises ValueError; help shows its value as
-    ``shown``."""
+    """Declares an argument or option that is parsed by ``parse``, which raises ValueError. Help shows
+    ``shown`` as the placeholder of its value."""
     return Parameter(read=parse, value=shown)
 
 
@@ -140,12 +140,13 @@ def _file(text: str) -> Path:
 
 
 FILLED: Final = Parameter(read=_filled)
-"""For what narrows a command: an empty value, as of an unset shell variable, must not widen it."""
+"""Rejects an empty value. For arguments that narrow a command, which an unset shell variable must not widen
+to everything."""
 
 CONDITIONS: Final = Group("Conditions", help="at most one", exclusive=True, sort_key=50)
 
 Condition = Parameter(group=CONDITIONS)
-"""Makes an option a condition."""
+"""Puts an option in the group of conditions, of which at most one may be given."""
 
 Whole = Annotated[int, read_by(parse_whole, "N")]
 """A whole number of 64 bits."""
@@ -163,19 +164,21 @@ Revision = Annotated[int, read_by(_revision, "N")]
 Seconds = Annotated[float, read_by(parse_seconds, "DURATION"), Parameter(show_default=show_seconds)]
 SecondsOrZero = Annotated[float, read_by(_seconds_or_zero, "DURATION")]
 Directory = Annotated[Path, Parameter(metavar="DIR", read=_target)]
-"""An empty name, as of an unset shell variable, is a mistake, and not the current directory."""
+"""A directory. An empty name, as from an unset shell variable, is an error and does not mean the current
+directory."""
 Target = Annotated[Path, Parameter(metavar="DIR|FILE", read=_target)]
-"""The same for a directory or a file."""
+"""A directory or a file. An empty name is an error."""
 Destination = Annotated[Path, Parameter(metavar="DIR|FILE", read=_destination)]
 """A directory that exists, or a file to write."""
 GivenFile = Annotated[Path, read_by(_file, "FILE")]
-"""A file that decides who connects, and to whom: an empty name is a mistake."""
+"""A credentials file, such as a certificate or token. An empty name is an error rather than the default."""
 GivenFileName = Annotated[str, read_by(lambda text: str(_file(text)), "FILE")]
-"""The same as text."""
+"""Like ``GivenFile``, but parsed to a ``str`` instead of a ``Path``."""
 NodeName = Annotated[str, Parameter(offers="node")]
 ContextName = Annotated[str, Parameter(metavar="NAME", offers="context")]
 GivenCluster = Parameter(read=_cluster)
-"""For what names the cluster: an empty value must not lead to the default one."""
+"""For options that select the cluster. Rejects an empty value, which must not fall back to the default
+cluster."""
 PrimitiveName = Annotated[str, Parameter(offers="primitive")]
 UserName = Annotated[str, Parameter(offers="user")]
 RoleName = Annotated[str, Parameter(offers="role")]
@@ -196,5 +199,5 @@ KeyKind = Literal["text", "int", "hex"]
 ReadOption = Annotated[ReadLevel, read_by(parse_read, "LEVEL"), Parameter(group=GLOBAL, show_default=False)]
 FormatOption = Annotated[Format, Parameter(name=["--write", "-w"])]
 GlobalFormat = Annotated[FormatOption, Parameter(group=GLOBAL)]
-"""The same among the global options in help."""
+"""The output format option, listed among the global options in help."""
 OutputFile = Annotated[Path | None, Parameter(name=["--output", "-o"])]

@@ -18,7 +18,7 @@ from quorate.ops.cli.program import App, Argument, Command, is_option, summary
 from quorate.primitives.registry import TYPES
 
 _COMMAND_FOLLOWS: Final = "-- "
-"""How the placeholder of another program's command line begins."""
+"""The prefix of the placeholder that stands for another program's command line."""
 _NAME: Final = "name"
 """The argument that names a primitive, in the commands of a type."""
 _TYPES: Final = {found.commands: found.name for found in TYPES}
@@ -49,7 +49,8 @@ class Offer:
 
 
 def offer(program: App, words: Sequence[str], current: str) -> Offer:
-    """Returns the completions for ``current``, after ``words``; without regard to how ``current`` begins."""
+    """Returns the completions for the word ``current``, which follows ``words``. They are not filtered by the
+    prefix typed so far."""
     words = list(words[1:] if words[:1] == ["help"] else words)
     app, command, rest = program, Command(_bare, program.name), []
     while words:
@@ -76,7 +77,7 @@ def offer(program: App, words: Sequence[str], current: str) -> Offer:
 
 
 def _bare(*, common: CommonOptions) -> None:
-    """Stands for the command until its name is typed."""
+    """A command with only the common options. Completion uses it until the real command's name is typed."""
 
 
 def _in_command(command: Command, words: Sequence[str], current: str) -> Offer:
@@ -152,9 +153,10 @@ class Line(NamedTuple):
     """A line of bash up to the cursor."""
 
     words: list[str]
-    """Without quotes. The last one is the current word."""
+    """The words, without their quotes. The last one is the current word."""
     state: str
-    """The open quote, and a backslash if that is the last character; else empty."""
+    """The quoting state at the cursor: the open quote character if any, followed by a backslash if the line
+    ends with one."""
 
 
 def read_line(line: str) -> Line:
@@ -185,13 +187,14 @@ def read_line(line: str) -> Line:
 
 
 def quoted(text: str, state: str) -> str:
-    """``text`` as one types it in bash, where the quotes of ``state`` are open."""
+    """Returns ``text`` escaped for insertion in bash, where ``state`` is the quoting state at the cursor."""
     if state.endswith("\\"):
         return text[:1] + quoted(text[1:], state[:-1])
     if state == "'":
         return text.replace("'", "'\\''")
     if state == '"':
-        # Within double quotes, bash has no way to write an exclamation mark that does not recall a command.
+        # Inside double quotes, bash cannot escape an exclamation mark from history expansion, so close the
+        # quotes around it.
         escaped = "".join(f"\\{one}" if one in '"\\$`' else one for one in text)
         return escaped.replace("!", '"\\!"')
     return "".join(one if one.isalnum() or one in _SAFE or not one.isascii() else f"\\{one}" for one in text)

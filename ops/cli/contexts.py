@@ -25,7 +25,7 @@ from quorate.ops.cli.exits import NOT_FOUND, Failure, UsageError
 VARIABLE: Final = "QUORATE_CONTEXT"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _MODE: Final = 0o600
-"""Addresses of clusters and paths of keys concern the user only."""
+"""Makes the file private to the user, since it has cluster addresses and paths of keys."""
 _HEAD: Final = "# Clusters for quorate --context NAME. `quorate context` keeps no comments here.\n"
 
 
@@ -68,7 +68,8 @@ class Contexts:
 
 
 def contexts_file() -> Path:
-    """The file's path, whether it exists or not. It is relative if the user has no home."""
+    """Returns the path of ``contexts.toml``, whether or not it exists. The path is relative if the user has
+    no home directory."""
     given = os.environ.get("XDG_CONFIG_HOME", "")
     # The XDG specification tells programs to ignore relative paths.
     folder = given if os.path.isabs(given) else os.path.expanduser("~/.config")
@@ -76,18 +77,18 @@ def contexts_file() -> Path:
 
 
 def check_context_name(name: str) -> str:
-    """``name``. Raises UsageError unless it can name a context."""
+    """Returns ``name`` if it is a valid context name. Otherwise raises UsageError."""
     if not _NAME.fullmatch(name):
         raise UsageError(f"{name!r} cannot name a context: use up to 64 letters, digits, dots and dashes")
     return name
 
 
 def read_contexts() -> Contexts:
-    """The user's contexts; none if there is no file. Raises Failure."""
+    """Reads the user's contexts, which are empty if there is no file. Raises Failure."""
     path, found = contexts_file(), Contexts()
     if not path.is_absolute() or not os.path.exists(path):
         return found
-    from quorate.ops.cli.toml_files import (  # which takes time that most users need not spend
+    from quorate.ops.cli.toml_files import (  # Slow to import, and rarely needed.
         key_of,
         read_table,
     )
@@ -124,8 +125,8 @@ def _context(path: Path, name: str, settings: Any) -> Context:
 
 @contextmanager
 def changing_contexts() -> Iterator[Contexts]:
-    """The user's contexts, to change; they are saved at the end of the block. Changes of other processes wait
-    meanwhile."""
+    """Yields the user's contexts for editing, and saves them at the end of the block. A lock makes other
+    processes' edits wait meanwhile."""
     path = contexts_file()
     if not path.is_absolute():
         raise Failure("there is no home directory for the contexts; set XDG_CONFIG_HOME")
@@ -163,5 +164,6 @@ def _save(path: Path, contexts: Contexts) -> None:
 
 
 def _quoted(text: str) -> str:
-    """A TOML string. It is written like one of JSON, except for one character."""
+    """Returns ``text`` as a TOML string. That is the same as a JSON string, except that DEL must be
+    escaped."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -1,4 +1,5 @@
-"""Exit codes and error messages: every exception of a command becomes one of each, never a traceback."""
+"""Exit codes and error messages: every exception of a command becomes an exit code and a message, never a
+traceback."""
 
 from __future__ import annotations
 
@@ -84,7 +85,8 @@ def notice(text: str, priority: int = NOTICE) -> None:
 
 
 def done_if(is_found: object, otherwise: str) -> int:
-    """The exit code of a command about something that may not exist. Prints ``otherwise`` if it does not."""
+    """Returns ``DONE`` if ``is_found``. Otherwise prints the message ``otherwise`` and returns
+    ``NOT_FOUND``."""
     if not is_found:
         notice(otherwise, ERROR)
     return DONE if is_found else NOT_FOUND
@@ -105,8 +107,8 @@ _CODES: Final[tuple[tuple[type[BaseException], int], ...]] = (
 
 
 def leaf(error: BaseException) -> BaseException:
-    """The most important exception in a group: an invariant violation, then an interrupt, then the first that
-    is not a cancellation."""
+    """Returns the most important exception in an exception group: an invariant violation, then an interrupt,
+    then the first that is not a cancellation."""
     found: list[BaseException] = []
     pending: list[BaseException] = [error]
     while pending:
@@ -138,7 +140,8 @@ def explain(error: BaseException) -> tuple[int, str]:
 
 
 def _as_option(text: str) -> str:
-    """An error's text with options of the command line in place of Python arguments."""
+    """Rewrites Python arguments in an error's text as command-line options: ``name=True`` becomes
+    ``--name``."""
     return _ARGUMENT.sub(lambda found: "--" + found[1].replace("_", "-"), text)
 
 

@@ -15,11 +15,11 @@ from quorate.ops.cli.program import App, Argument, Command, Group
 
 WIDTH_MAX: Final = 100
 _NAMES_MAX: Final = 26
-"""Longer names have their text on the next line."""
+"""The maximum width of the column of names. A longer name has its help text on the next line."""
 
 
 def help_of(found: App | Command, path: str) -> str:
-    """The help text of a command or group; ``path`` is its full name."""
+    """Returns the help text of the command or group ``found``. ``path`` is its full name."""
     width = min(shutil.get_terminal_size().columns, WIDTH_MAX)
     parts = _group(found, path, width) if isinstance(found, App) else _command(found, width)
     return "\n\n".join(parts) + "\n"
@@ -63,14 +63,14 @@ def helps_of(command: Command) -> dict[str, str]:
 
 
 def default_of(one: Argument) -> str:
-    """The default value as help shows it; empty if it is not worth showing."""
+    """Returns an argument's default value as help shows it, or an empty string if it is not worth showing."""
     if one.required or one.many or one.flag or one.show_default is False or one.default in (None, "", ()):
         return ""
     return one.show_default(one.default) if callable(one.show_default) else str(one.default)
 
 
 def _room(names: Iterable[str]) -> int:
-    """The width of a column with these names. Those that are too long do not count."""
+    """Returns the width of a column with these names, ignoring names longer than ``_NAMES_MAX``."""
     return max((len(name) for name in names if len(name) <= _NAMES_MAX), default=_NAMES_MAX)
 
 
@@ -100,7 +100,7 @@ def read_doc(doc: str) -> tuple[str, dict[str, str]]:
 
 
 def _fields(bundle: type[Any]) -> dict[str, str]:
-    """The docstrings of a bundle's fields."""
+    """Returns the docstring of each field of an options dataclass, including inherited fields."""
     body = ast.parse(dedent(inspect.getsource(bundle))).body[0]
     assert isinstance(body, ast.ClassDef)
     base = bundle.__mro__[1]

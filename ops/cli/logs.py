@@ -15,11 +15,11 @@ _LEVELS: Final[dict[Level, int]] = {"debug": 10, "info": 20, "warning": 30, "err
 
 
 class _StandardError:
-    """Structlog calls the method of the line's level. Lines that cannot be written are dropped: a full disk,
-    a closed pipe or a stuck reader must not stop a node."""
+    """A structlog logger that writes to standard error, with one method for each level. Lines that cannot be
+    written are dropped: a full disk, a closed pipe or a stuck reader must not stop a node."""
 
     def __init__(self, *_: Any) -> None:
-        """Structlog passes the arguments of ``get_logger``."""
+        """Ignores the arguments of ``get_logger``, which structlog passes."""
 
     def debug(self, line: str) -> None:
         write_line(sys.stderr, line, DEBUG)
@@ -37,7 +37,7 @@ class _StandardError:
 
 
 def _event_first(_: object, __: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """Begins the line with what happened: a reader of many lines looks for that."""
+    """Moves the ``event`` field to the front, where a reader who scans many lines looks for it."""
     return {"event": fields.pop("event"), **fields}
 
 

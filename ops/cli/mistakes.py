@@ -35,7 +35,8 @@ _SHOWN_MAX: Final = 3
 
 
 def unknown_command(program: App, app: App, path: str, word: str, rest: Sequence[str]) -> str:
-    """The message for ``word``, which is no command of ``app``; ``path`` is the group's full name."""
+    """Returns the error message, with suggestions, for a ``word`` that is not a command of ``app``. ``path``
+    is the group's full name."""
     if is_option(word):
         return f"unknown option {word}; options come after a command, and {path} --help lists the commands"
     usages = _in_groups(program, path, word, rest) if app is program else _in_group(program, app, path, word)
@@ -45,8 +46,8 @@ def unknown_command(program: App, app: App, path: str, word: str, rest: Sequence
 
 
 def _in_group(program: App, app: App, path: str, word: str) -> list[str]:
-    """Suggestions for an unknown command of a group: another one of the group, one of ``quorate primitive``,
-    or a command with the group's name, as for ``quorate set A B``."""
+    """Returns suggestions for an unknown command of a group: a similar command of that group, a command of
+    ``quorate primitive``, or a command named like the group, as for ``quorate set A B``."""
     usages = [_usage(app, path, name) for name in _meant(app, word)[:1]]
     if app.name in _GROUPS:
         if word in ("ls", "list"):
@@ -57,7 +58,8 @@ def _in_group(program: App, app: App, path: str, word: str) -> list[str]:
 
 
 def _in_groups(program: App, path: str, word: str, rest: Sequence[str]) -> list[str]:
-    """Suggestions for an unknown first word: another one, or a command of a group."""
+    """Returns suggestions for an unknown first word: a similar top-level command, or a command of some
+    group."""
     near = get_close_matches(word, list(program), 1, 0.7)
     if near:
         return [shlex.join([path, near[0], *rest])]
@@ -69,7 +71,7 @@ def _in_groups(program: App, path: str, word: str, rest: Sequence[str]) -> list[
 
 
 def _of_types(program: App, word: str) -> list[str]:
-    """The commands called ``word`` in the groups of all types."""
+    """Returns the usage lines of a few commands called ``word``, from the groups of all types."""
     groups = [(f"{program.name} {name}", program.open(name)) for name in ("primitive", *_GROUPS)]
     return [_usage(group, name, word) for name, group in groups if word in group][:_SHOWN_MAX]
 

@@ -1,4 +1,4 @@
-"""Lists the names of what a cluster has, for shells that complete them."""
+"""Lists the names of a cluster's nodes, users, primitives and so on, for shell completion."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _LISTED: Final[dict[str, tuple[ListName, str]]] = {
     "role": ("roles", "role"),
     "token": ("tokens", "id"),
 }
-"""For each kind of access control, its list and the names' field there."""
+"""For users, roles and tokens: the access list to fetch, and the field of its rows that holds the name."""
 
 
 async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
@@ -30,7 +30,7 @@ async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
         listed, field = _LISTED[kind]
         for name in dict.fromkeys(str(one[field]) for one in await access_rows(client.admin, listed)):
             yield name
-    elif kind == "namespace":  # Those with a quota come first, since older nodes list no others.
+    elif kind == "namespace":  # Namespaces with a quota come first, since older nodes list no others.
         known = dict.fromkeys(str(one["namespace"]) for one in (await client.admin("quotas"))["quotas"])
         for name in known:
             yield name

@@ -35,7 +35,7 @@ begin with a quotation mark."""
 
 
 def brief(value: Any) -> str:
-    """A value in a table: yes or no, a dash for None, lists with commas."""
+    """Formats a value for a table cell: yes or no, a dash for None, lists with commas."""
     if value is None:
         return "-"
     if isinstance(value, bool):
@@ -91,13 +91,13 @@ def answer_in_columns(record: Row, columns: Sequence[str], rows: Sequence[Row], 
 
 
 def met(record: Row, done: bool, *, as_: str = "done", otherwise: int = CONDITION) -> Answer:
-    """The answer of a conditional command: the exit code tells whether it was ``done``, in JSON also the
-    field ``as_``."""
+    """Returns the answer of a conditional command. Its exit code says whether it was ``done``, and so does
+    the JSON field named by ``as_``."""
     return Answer({**record, as_: done}, code=DONE if done else otherwise)
 
 
 async def first(rows: AsyncIterator[T], limit: int | None) -> AsyncIterator[T]:
-    """The first ``limit`` rows, or all for None."""
+    """Yields the first ``limit`` rows, or all rows if ``limit`` is None."""
     count = 0
     try:
         async for row in rows:
@@ -184,8 +184,8 @@ def write_rows(format: Format, columns: Columns, rows: Sequence[Row]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """The format of rows that come one by one: ``line`` is for ``table``; ``simple`` prints ``columns``,
-    unless it has its own function."""
+    """How to format rows that arrive one by one. ``table`` prints ``line(row)``. The format ``simple`` prints
+    ``columns``, unless the function ``simple`` is given."""
 
     line: Callable[[Row], str]
     columns: Columns = ()
@@ -223,7 +223,8 @@ class LiveWriter:
 
 
 async def write_stream(format: Format, columns: Columns, rows: AsyncIterator[Row]) -> bool:
-    """Prints rows as they come. Returns False if one could not be decoded; standard error names it."""
+    """Prints rows as they come. Returns False if a row could not be decoded, and reports that row on standard
+    error."""
     whole = True
     begun = False
     page: list[Row] = []
@@ -262,8 +263,9 @@ def _readable(row: Row) -> bool:
 
 
 def quoted(text: str) -> str:
-    """``text`` as a column of ``simple``: a JSON string if it contains a tab or newline, or begins with a
-    quotation mark. So a reader decodes columns that begin with a quotation mark, and no others."""
+    """Quotes ``text`` for a column of the ``simple`` format. It becomes a JSON string if it contains a
+    control character such as a tab or newline, or begins with a quotation mark. So a reader decodes columns
+    that begin with a quotation mark, and no others."""
     return to_json(text) if _QUOTED.search(text) else text
 
 
@@ -290,7 +292,7 @@ def simple_rows(columns: Columns, rows: Sequence[Row]) -> str:
 
 
 def make_table(columns: Columns, rows: Sequence[Row]) -> Table:
-    """A table for rich."""
+    """Builds a table for the ``rich`` library."""
     from rich import box
     from rich.table import Table
     from rich.text import Text

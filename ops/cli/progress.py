@@ -44,20 +44,20 @@ class Progress:
         return max(time.monotonic() - self._began, 1e-6)
 
     def an_hour(self, count: int) -> int:
-        """``count`` steps since the start, as a rate per hour."""
+        """Converts ``count`` steps since the start to a rate per hour."""
         return round(count * 3600 / self.seconds)
 
     def advance(self, more: str = "") -> None:
-        """Counts a step, and shows ``more``."""
+        """Counts a step, and shows the text ``more`` beside the progress."""
         self._done += 1
         self._show(more, 1)
 
     def doing(self, more: str) -> None:
-        """Shows ``more`` about the current step."""
+        """Shows the text ``more`` beside the progress, without counting a step."""
         self._show(more, 0)
 
     def reached(self, done: int, total: int) -> None:
-        """Shows that ``done`` of ``total`` steps are done. Both numbers may also fall."""
+        """Shows that ``done`` of ``total`` steps are done. Both numbers may also decrease."""
         self._done, self._total = done, total
         if self._bar is not None:
             self._bar.update(self._task, completed=done, total=total)

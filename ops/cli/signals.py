@@ -38,7 +38,7 @@ def not_ignored(numbers: set[signal.Signals]) -> set[signal.Signals]:
 
 @contextmanager
 def handled(handler: Callable[[int, Any], object], *numbers: signal.Signals) -> Iterator[None]:
-    """Installs ``handler`` for the time of a block. Ignored signals stay ignored."""
+    """Installs ``handler`` for the duration of a block. Ignored signals stay ignored."""
     before = {number: signal.signal(number, handler) for number in not_ignored(set(numbers))}
     try:
         yield
@@ -81,7 +81,7 @@ def stop_signal(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
         yield receiving
     finally:
         for number, previous in before.items():
-            # A handler would not do, because Python removes handlers while it exits.
+            # Ignore the signal rather than keep a handler, because Python removes handlers while it exits.
             signal.signal(number, signal.SIG_IGN if is_stopping else previous)
 
 
@@ -95,9 +95,9 @@ async def _none() -> AsyncIterator[int]:
 
 
 async def end_of_input(ended: Callable[[], object]) -> None:
-    """Calls ``ended`` when standard input ends, by which a parent says that it is gone. Reads in a thread,
-    because trio cannot wait for every kind of standard input, such as a file."""
-    with suppress(OSError):  # A terminal that is gone ends with an error.
+    """Calls ``ended`` when standard input ends, which means that the parent process is gone. Reads in a
+    thread, because trio cannot wait for every kind of standard input, such as a file."""
+    with suppress(OSError):  # Reading from a closed terminal raises an error.
         while await trio.to_thread.run_sync(os.read, sys.stdin.fileno(), 4096, abandon_on_cancel=True):
             pass
     ended()

@@ -13,9 +13,9 @@ from quorate.ops.cli.program import Verbatim
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 
 READ_MAX: Final = 16 * VALUE_BYTES_MAX
-"""Most bytes to read. JSON can be several times as long as the encoded value."""
+"""The maximum number of bytes to read. JSON can be several times as long as the encoded value."""
 _SHOWN_MAX: Final = 60
-"""Most characters of a text that a message shows."""
+"""The maximum number of characters of a text that a message quotes."""
 _STANDARD_INPUT: Final = ("-", "@-")
 _PATH: Final = re.compile(r"\S*[/.]\S*")
 """Names that mean a file even if it does not exist: ``cert.pem``, but not ``alice``."""
@@ -64,8 +64,8 @@ def is_input(typed: str | None) -> bool:
 
 
 def source(typed: str) -> Source | None:
-    """Reads the file or standard input that ``typed`` names. None if ``typed`` is the value itself, like
-    everything after ``--``. Raises UsageError."""
+    """Reads the file or standard input that ``typed`` names. Returns None if ``typed`` is the value itself,
+    like everything after ``--``. Raises UsageError."""
     if isinstance(typed, Verbatim) or typed == "@":
         return None
     if is_input(typed):

@@ -41,7 +41,8 @@ def numeric(columns: int, rows: Sequence[Sequence[str]]) -> list[bool]:
 
 class TextTable:
     """A table that is printed in pages. The first page decides the widths of the columns and which are
-    numbers; later pages can only widen them. A table with ``room`` folds its cells to that width."""
+    numbers; later pages can only widen them. If ``room`` is given, cells are wrapped so that the table fits
+    that width."""
 
     def __init__(
         self,
@@ -103,7 +104,7 @@ class TextTable:
 
 
 def _fold(text: str, width: int) -> list[str]:
-    """``text`` in pieces of at most ``width``."""
+    """Splits ``text`` into pieces of at most ``width`` terminal columns."""
     pieces = [""]
     taken = 0
     for character in text:

@@ -35,5 +35,5 @@ def read_table(path: Path) -> dict[str, Any]:
 
 
 def key_of(written: str) -> str:
-    """The name of a key, which may be written with capitals and underscores."""
+    """Returns a key in its canonical form: lower case, with dashes for underscores."""
     return written.strip().lower().replace("_", "-")

@@ -1,4 +1,4 @@
-"""Whether commands trace their calls, and the span in which they run. Both are in the environment."""
+"""Reads from the environment whether commands trace their calls, and the parent span in which they run."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ _PARENT: Final = "TRACEPARENT"
 
 
 def share_of_traces() -> float | None:
-    """The share of calls that begin a trace, as ``quorate.connect`` takes it; None if nothing is traced.
-    Makes the span that ``TRACEPARENT`` names the current one."""
+    """Returns the fraction of calls that begin a trace, as ``quorate.connect`` takes it, or None if tracing
+    is off. Makes the span that ``TRACEPARENT`` names the current one."""
     given = os.environ.get(VARIABLE, "").strip()
     if not given:
         return None
@@ -34,13 +34,13 @@ def _enter(parent: str) -> None:
         from opentelemetry import context
         from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
     except ImportError:
-        return  # The client names what is missing.
+        return  # The client reports the missing package.
     context.attach(TraceContextTextMapPropagator().extract({"traceparent": parent}))
 
 
 def export_traces() -> None:
-    """Exports the spans that were made, and waits as long as the exporter does for a collector. A process
-    that holds a lock for a command ends without the functions that Python runs at exit."""
+    """Flushes the recorded spans, and waits for the collector up to the exporter's timeout. This is needed
+    because a process that holds a lock for a command exits without running ``atexit`` handlers."""
     from opentelemetry.sdk.trace import TracerProvider
 
     from quorate.router.client.exporting import tracer_provider

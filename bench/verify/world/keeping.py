@@ -1,4 +1,4 @@
-"""A caller that uses many names, and holds some things for the whole run."""
+"""A caller that uses many counters, and holds some locks for the whole run."""
 
 from __future__ import annotations
 
@@ -14,12 +14,13 @@ from quorate.primitives.handles.holding import Held
 NAMES_A_HOLD: Final = 20
 AT_ONCE: Final = 100
 PAUSES_MS: Final = (0, 10, 100, 1000)
-"""Between two bunches of calls. So slots move while they are busy, and while they are idle."""
+"""Possible pauses between two batches of calls. They vary so that slots move both while busy and while
+idle."""
 
 
 class Keeper:
-    """Counts in ``names`` counters of its own, again and again, while it holds locks. With ``is_calm`` the
-    run has no faults, so no outcome may be unknown, and everything must be held to the end."""
+    """Repeatedly increments ``names`` counters of its own while it holds locks. With ``is_calm`` the run has
+    no faults, so no outcome may be unknown, and every lock must be held to the end."""
 
     def __init__(self, client: SimClient, runtime: SimRuntime, names: int, is_calm: bool) -> None:
         self._client: Final = client
@@ -28,11 +29,12 @@ class Keeper:
         self._counts: Final = [0] * names
         """The last value of each counter."""
         self._unknown: Final = [0] * names
-        """The additions whose outcome is unknown."""
+        """For each counter, how many increments have an unknown outcome."""
         self._held: Final[list[Held]] = []
 
     async def run(self, is_over: Callable[[], bool]) -> None:
-        """Calls until ``is_over``, and at least once for each name."""
+        """Acquires the locks, increments counters until ``is_over`` (each at least once), and releases the
+        locks."""
         runtime, names = self._runtime, len(self._counts)
         await runtime.together([partial(self._hold, at) for at in range(0, names, NAMES_A_HOLD)])
         await runtime.together([partial(self._count, at) for at in range(names)])

@@ -18,7 +18,7 @@ from quorate.primitives.wire.ids import NodeId
 
 Plan = tuple[Fault, ...]
 QUIET_MS: Final = (500, 2000)
-"""Before the first fault, so that the cluster can form."""
+"""The range of the delay before the first fault, which lets the cluster form."""
 
 
 def draw_plan(
@@ -29,7 +29,7 @@ def draw_plan(
     known: Mapping[str, Kind] = KINDS,
 ) -> Plan:
     """Draws faults that begin before ``until_ms``: often of a few of the ``kinds``, sometimes of all.
-    ``known`` defines the kinds."""
+    ``known`` maps each name to its kind."""
     if not kinds:
         return ()
     count = random.choice((1, 2, 3, len(kinds)))
@@ -67,7 +67,8 @@ class Nemesis:
             self._heap.at(fault.at_ms, partial(self._begin, number))
 
     def heal(self, but: str = "") -> None:
-        """Ends all faults ``but`` those of one kind, begins no more, and restarts nodes that are down."""
+        """Ends all active faults except those of the kind named by ``but``, starts no new ones, and restarts
+        nodes that are down."""
         self._ended = True
         for number in sorted(self._open):
             if self.plan[number].kind != but:

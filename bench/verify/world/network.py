@@ -2,10 +2,10 @@
 may be lost.
 
 Each pair of nodes has one connection at a time, like the multiplexer's. A node sends one frame for each
-round, and frames arrive in order. Only messages between replicas, which the ``loose`` function names, are
-lost, duplicated or reordered one by one; all others are lost only with their connection. A blocked direction
-holds frames back, as retransmission does. A connection that is blocked for long breaks, and each end learns
-of it at its own time.
+round, and frames arrive in order. Only messages between replicas, for which the ``loose`` function returns
+True, are lost, duplicated or reordered one by one; all others are lost only with their connection. A blocked
+direction holds frames back, as retransmission does. A connection that is blocked for long breaks, and each
+end learns of it at its own time.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ S_contra = TypeVar("S_contra", contravariant=True)
 
 CONNECT_RETRY_MS: Final = (20, 250)
 SILENCE_MS: Final = (300, 2500)
-"""The time after which a blocked connection breaks."""
+"""The range of the delay after which a blocked connection breaks."""
 
 
 class Endpoint(Protocol[S_contra]):
@@ -39,10 +39,10 @@ class Endpoint(Protocol[S_contra]):
         """This boot's id."""
 
     def peer_up(self, node: NodeId, boot_id: bytes) -> None:
-        """A connection to a peer is established."""
+        """Called when a connection to a peer is established."""
 
     def peer_down(self, node: NodeId) -> None:
-        """The connection is gone."""
+        """Called when the connection to a peer is lost."""
 
     def receive(self, node: NodeId, sections: Sequence[S_contra]) -> None:
         """Receives a frame."""
@@ -54,10 +54,10 @@ class Weather:
 
     delay_ms: tuple[int, int] = (1, 3)
     drop: int = 0
-    """The chance that a loose section is lost."""
+    """The chance that a message between replicas is lost."""
     double: int = 0
     overtake: int = 0
-    """The chance that a loose section is late, so that later ones overtake it."""
+    """The chance that a message between replicas is delayed, so that later ones overtake it."""
     reset: int = 0
     """The chance that a frame breaks its connection."""
 
@@ -73,14 +73,14 @@ class _Line(Generic[S]):
 
 
 class _Connection(Generic[S]):
-    """A connection between two boots, the lower node first."""
+    """A connection between two node processes. The end with the lower node id comes first."""
 
     __slots__ = ("broken", "ends", "lines", "up")
 
     def __init__(self, low: Endpoint[S], high: Endpoint[S]) -> None:
         self.ends: Final = (low, high)
         self.lines: Final[dict[NodeId, _Line[S]]] = {low.node: _Line(), high.node: _Line()}
-        """By sender."""
+        """The two directions of the connection, by sending node."""
         self.up: set[NodeId] = set()
         """Ends that consider the connection established."""
         self.broken = False
@@ -103,7 +103,7 @@ class Network(Generic[S]):
         self._endpoints: dict[NodeId, Endpoint[S]] = {}
         self._connections: dict[tuple[NodeId, NodeId], _Connection[S]] = {}
         self._blocked: dict[tuple[NodeId, NodeId], int] = {}
-        """How often each direction is blocked."""
+        """How many blocks are active on each direction, by (sender, receiver)."""
 
     def attach(self, endpoint: Endpoint[S]) -> None:
         """Connects a node that has started."""
@@ -140,7 +140,7 @@ class Network(Generic[S]):
         return True
 
     def block(self, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
-        """Blocks the way from the first to the second node of each pair. A pair may be blocked several
+        """Blocks traffic from the first to the second node of each pair. A pair may be blocked several
         times."""
         for pair in pairs:
             self._blocked[pair] = self._blocked.get(pair, 0) + 1
@@ -181,8 +181,8 @@ class Network(Generic[S]):
         return connection is not None and not connection.broken and len(connection.up) == 2
 
     def _sort_out(self, sections: Sequence[S]) -> tuple[list[S], list[S]]:
-        """The sections that are sent now, in order, and those that are sent late. Some are in neither, some
-        in both."""
+        """Splits the sections into those sent now, in order, and those sent late. A dropped section is in
+        neither list, and a duplicated one in both."""
         weather, random = self.weather, self._random
         if not (weather.drop or weather.double or weather.overtake):
             return list(sections), []

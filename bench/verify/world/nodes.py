@@ -34,7 +34,8 @@ from quorate.shards.replica.system.levels import Levels
 
 _KIND_AT: Final = SECTION_HEADER_BYTES + 4
 _UNCHECKED: Final = (MessageKind.APPEND,)
-"""Not checked: their promises are covered by the leader's vote."""
+"""Kinds of messages that are not checked when sent, because the leader's durable vote already covers their
+promises."""
 
 ROLES: Final = ("follower", "pre-candidate", "candidate", "leader")
 ROUNDS_A_MS_MAX: Final = 2000
@@ -62,8 +63,9 @@ class Ledgers:
         self.slots: Final = SlotChecks()
 
     def of(self, group: GroupId, unwritten: Membership | None = None) -> GroupChecks:
-        """The checks of a group. They begin when its first replica is created, which starts with the group's
-        first membership. That is ``unwritten`` if the replica's disk refuses writes."""
+        """Returns the checks of a group, and creates them on first use. They start from the group's initial
+        membership, which is read from a disk. ``unwritten`` is the fallback if no replica is on disk yet
+        because writes are refused."""
         if group not in self.groups:
             images = (disk.live for disk in self._disks.values())
             written = (image.replicas[group].membership for image in images if group in image.replicas)
@@ -105,7 +107,8 @@ class SimNode:
         died: Callable[[NodeId, str], None],
         releases: Mapping[NodeId, Levels],
     ) -> None:
-        """``failed`` must stop the node after a failed sync, and ``died`` after a failpoint."""
+        """``failed`` is called after a failed sync, and ``died`` when a failpoint fires. Both must stop the
+        node."""
         self.node: Final = node
         self.boot_id: Final = seed.stream(f"boot/{node}/{boot}").randbytes(16)
         self.disk: Final = disk
@@ -122,16 +125,17 @@ class SimNode:
         self._who = f"n{node}"
         self._seen: dict[GroupId, Change] = {}
         self._ownership: dict[GroupId, tuple[int, ...]] = {}
-        """By group: the version of its owned slots, and the moves that have frozen some."""
+        """By group, the last slot ownership that was checked: the replica id, the version of its owned slots,
+        and the moves that have frozen slots."""
         self._round_at: int | None = None
         self._last_round_at = -1
         self._rounds = 0
-        """Rounds in that millisecond."""
+        """How many rounds have run in the millisecond ``_last_round_at``."""
         self._failpoints = failpoints
         self._died = died
         self._releases = releases
         self.levels: Final = releases[node]
-        """The feature levels that its release knows."""
+        """The feature levels that this node's release supports."""
         self._release: Final = Release(node, self.levels)
         random: Random = seed.stream(f"engine/{node}/{boot}")
         self.store = SimStore(disk, self._wrote, partial(self._passes, "before_write"))
@@ -148,7 +152,8 @@ class SimNode:
         )
 
     def start(self, enter: Callable[[Engine], None]) -> None:
-        """Loads the disk's content, and has ``enter`` take the engine into its cluster."""
+        """Starts the engine from the disk's content, then calls ``enter`` to bootstrap or join the
+        cluster."""
         self._mortal(partial(self._start, enter))
 
     def _start(self, enter: Callable[[Engine], None]) -> None:
@@ -162,7 +167,8 @@ class SimNode:
         self.syncer.stop()
 
     def set_frozen(self, frozen: bool) -> None:
-        """Freezes the process, or resumes it; then it handles everything that came meanwhile, in order."""
+        """Freezes or resumes the process. On resuming, it runs the actions that arrived meanwhile, in
+        order."""
         self._frozen = frozen
         if not frozen:
             backlog, self._backlog = self._backlog, []
@@ -334,7 +340,7 @@ class SimNode:
         self._seen[group] = now
         settled = self.store.settled
         checks.observed(replica, self.disk.live.log(group), settled=settled)
-        applier = driver.applying.opened  # None: nothing was applied since the group's start.
+        applier = driver.applying.opened  # None if nothing was applied since the group started.
         if applier is not None and (before is None or before[3] != now[3]):
             numbers = [number for number, _, _ in applier.sessions]
             self._ledgers.sessions[group].observed(replica.id, replica.applied, numbers)

@@ -29,11 +29,13 @@ from quorate.bench.verify.world.setting import Setting
 
 SEARCH_S: Final = 0.5
 SEARCH_MB: Final = 512.0
-"""Limits of the checker for one run. Parts of the history that exceed them are counted as undecided."""
+"""The checker's memory limit for one run; ``SEARCH_S`` is its time limit. Parts of the history that exceed a
+limit count as undecided."""
 AHEAD: Final = 3
-"""Seeds queued for each process."""
+"""How many seeds are queued for each worker process."""
 NEW_OBJECTS: Final = 200_000
-"""The garbage collector runs after so many during a run: a run has many objects, and few are garbage."""
+"""How many new objects trigger the garbage collector during a run. It is high because a run has many objects,
+and few are garbage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,20 +46,20 @@ class Outcome:
     setting: Setting
     plan: Plan
     digest: str
-    """Of the trace."""
+    """The digest of the run's trace."""
     seconds: float
     steps: int
     simulated_ms: int
     calls: Counter[str] = field(default_factory=Counter)
-    """By workload."""
+    """The number of completed calls, by workload."""
     faults: Counter[str] = field(default_factory=Counter)
-    """By kind, the faults that began."""
+    """The number of faults that began, by kind."""
     points: Counter[str] = field(default_factory=Counter)
     """By failpoint, how often a process died there."""
     judged: Counter[str] = field(default_factory=Counter)
-    """By verdict, the parts of the history: each is an object or a key."""
+    """How many parts of the history got each verdict. A part is an object or a key."""
     violation: str | None = None
-    """None: everything held."""
+    """The description of the violation, or None if all checks passed."""
     tail: tuple[str, ...] = ()
     """The trace's last lines, after a violation."""
     events: Counter[str] = field(default_factory=Counter)
@@ -112,7 +114,7 @@ def play(
 
 
 def judge(number: int, setting: Setting) -> Outcome:
-    """Runs a seed and judges its history. Raises HistoryViolation if anything did not hold."""
+    """Runs a seed and judges its history. Raises HistoryViolation if any check failed."""
     outcome = play(number, setting)
     if outcome.violation is not None:
         raise HistoryViolation(outcome.violation)
@@ -120,7 +122,8 @@ def judge(number: int, setting: Setting) -> Outcome:
 
 
 def search(lines: Iterable[str]) -> tuple[Counter[str], str | None]:
-    """Judges a history: the number of parts by verdict, and the violation, if there is one."""
+    """Runs the checker on a history. Returns the number of parts by verdict, and a description of the
+    violation or None."""
     verdict = check(parse(lines), seconds=SEARCH_S, memory_mb=SEARCH_MB)
     judged = Counter(one.outcome for one in verdict.judgements)
     worst = verdict.worst()
@@ -140,7 +143,7 @@ def _rare_collections() -> Iterator[None]:
 
 
 def _violation(world: World) -> str | None:
-    """Runs the world and returns the violation, if any. An unexpected error is one, too."""
+    """Runs the world and returns the violation, if any. An unexpected error counts as a violation."""
     try:
         world.run()
     except VIOLATIONS as violation:
@@ -154,7 +157,7 @@ def _violation(world: World) -> str | None:
 def play_many(
     numbers: Iterable[int], setting_of: Callable[[int], Setting], *, jobs: int = 1, twice: bool = False
 ) -> Generator[Outcome, None, None]:
-    """Runs many seeds, and yields each outcome as soon as it is there."""
+    """Runs many seeds, and yields each outcome as soon as it is ready."""
     if jobs == 1:
         for number in numbers:
             yield play(number, setting_of(number), twice=twice)
@@ -177,8 +180,8 @@ def play_many(
 
 
 def _prepare() -> None:
-    """Prepares a worker process: it ignores interrupts, which its parent handles, and ends with its
-    parent."""
+    """Prepares a worker process: it ignores interrupts, which its parent handles, and exits when its parent
+    does."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     threading.Thread(target=_end_with_parent, daemon=True).start()
 

@@ -32,9 +32,9 @@ class SeedFile:
     number: int
     setting: Setting
     plan: Plan | None
-    """None: the faults that the seed draws."""
+    """The faults to inject, or None to let the seed draw them."""
     digest: str
-    """Of the trace; empty: unknown."""
+    """The digest of the run's trace, or empty if it is unknown."""
     violation: str | None = None
 
     def encode(self) -> str:

@@ -12,8 +12,8 @@ TRIES_MAX: Final = 500
 
 
 def shrink(plan: Plan, fails: Callable[[Plan], bool], *, tries_max: int = TRIES_MAX) -> Plan:
-    """The smallest part of ``plan`` found for which ``fails`` still holds: without any one of its faults it
-    does not, unless ``tries_max`` calls were too few to find out."""
+    """Returns a minimal subset of ``plan`` for which ``fails`` is still true: removing any one more fault
+    makes it false. The result may be larger if ``tries_max`` calls were not enough."""
     kept: Sequence[Fault] = plan
     tries, parts = 0, 2
     if not kept or fails(()):

@@ -1,4 +1,4 @@
-"""A cluster as faults act on it, and the entries of a plan."""
+"""The interface through which faults act on a cluster, and the class of a planned fault."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Fault:
     at_ms: int
     kind: str
     last_ms: int
-    """Its duration. Some kinds take effect at once and ignore it."""
+    """How long the fault lasts. Some kinds take effect at once and ignore it."""
     details: Details
 
     def __str__(self) -> str:
@@ -121,13 +121,13 @@ class Target:
         raise NotImplementedError
 
     def set_frozen(self, node: NodeId, frozen: bool) -> None:
-        """Freezes the node's process, as SIGSTOP or a sleeping host does, or resumes it. Its clock runs
-        on."""
+        """Freezes the node's process, as SIGSTOP or a sleeping host does, or resumes it. Its clock keeps
+        running."""
         raise NotImplementedError
 
     def transfer(self, pick: int, to: NodeId) -> NodeId | None:
-        """Asks a leader, chosen by ``pick``, to transfer its leadership. Returns its node; None: there is no
-        leader."""
+        """Asks a leader, chosen by ``pick``, to transfer its leadership. Returns that leader's node, or None
+        if there is no leader."""
         raise NotImplementedError
 
     def change(self, kind: str, pick: int) -> None:

@@ -50,7 +50,7 @@ class Future:
         return self._value
 
     def wait_in(self, task: Task[Any]) -> None:
-        """Notes the task that awaits this."""
+        """Registers the task that awaits this future."""
         self._task = task
 
 
@@ -69,7 +69,7 @@ class Task(Generic[T]):
         self.error: BaseException | None = None
 
     def start(self) -> None:
-        """Runs to the first pause."""
+        """Runs the coroutine up to its first suspension."""
         self._advance(None)
 
     def go_on(self, pause: Future) -> None:
@@ -85,7 +85,7 @@ class Task(Generic[T]):
             self._advance(Cancelled())
 
     def drop(self) -> None:
-        """Stops the task for good, because its process has died."""
+        """Stops the task permanently, without cleanup, because its process has died."""
         self.dropped = True
 
     def _advance(self, error: BaseException | None) -> None:
@@ -108,14 +108,14 @@ class Process(Protocol):
     """The client's process that a task belongs to."""
 
     def after(self, delay_ms: int, action: Callable[[], None]) -> None:
-        """Runs an action in the process after ``delay_ms``; if the process is paused then, when it
-        resumes."""
+        """Runs an action in the process after ``delay_ms``. If the process is paused at that time, the action
+        runs when it resumes."""
 
     def track(self, task: Task[Any]) -> None:
-        """Ends the task when the process dies."""
+        """Registers a task to be dropped when the process dies."""
 
     def at_once(self, action: Callable[[], None]) -> None:
-        """Runs an action in the process. All its calls are sent together."""
+        """Runs an action in the process, and sends all the calls that it makes together."""
 
 
 class SimRuntime:

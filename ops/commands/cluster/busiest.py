@@ -74,7 +74,8 @@ async def busiest(*, limit: Positive = SHOWN, common: CommonOptions = DEFAULTS) 
 
 
 async def _ask_nodes(client: Client) -> list[Busiest]:
-    """The answer of each node. Raises the error of one if none answers."""
+    """Asks every node for its busiest items, and returns the answers. If no node answers, raises the first
+    error."""
     answers: list[Busiest] = []
     errors: list[QuorateError] = []
 
@@ -93,7 +94,7 @@ async def _ask_nodes(client: Client) -> list[Busiest]:
 
 
 def _most(by_node: Iterable[Iterable[Row]], limit: int) -> list[Any]:
-    """The busiest rows, each added up over the nodes."""
+    """Adds up each row's rate over the nodes, and returns the ``limit`` busiest rows."""
     found: dict[str, dict[str, Any]] = {}
     for one in (row for rows in by_node for row in rows):
         what = repr([one.get(field) for field in ("id", "key", "session")])
@@ -116,7 +117,8 @@ def _of_primitive(what: str, one: BusyPrimitive) -> Row:
 
 
 def _more(row: Row) -> str:
-    """The rest of a row, for people."""
+    """Returns the text of a row's ``more`` column: a client's session and host, or a primitive's type or
+    key."""
     if row["what"] == "client":
         user = f", user {row['user']}" if row.get("user") else ""
         return f"session {row['session']}, {row.get('host') or 'not connected'}{user}"

@@ -1,4 +1,4 @@
-"""Waits for changes that the cluster makes by itself, and shows how far they are."""
+"""Waits for changes that the cluster makes by itself, and shows their progress."""
 
 from __future__ import annotations
 
@@ -22,17 +22,18 @@ UNFINISHED_MOVES: Final = "slots are still on their way; `quorate slot map` show
 
 
 class Change:
-    """A change that goes on whether the command waits or not."""
+    """A change of the cluster that continues whether or not the command waits for it."""
 
     def __init__(self) -> None:
         self.unfinished = ""
-        """The message for a command that ends before the change. Set once the cluster has accepted it."""
+        """The message to print if the command ends before the change does. Set once the cluster has accepted
+        the change."""
 
 
 @asynccontextmanager
 async def changing_slowly(common: CommonOptions) -> AsyncIterator[tuple[Client, Change]]:
-    """A client for a command that begins a change and waits for its end. Only ``--timeout`` limits the wait.
-    If the command ends early, it says that the change goes on."""
+    """Yields a client and a :class:`Change`, for a command that starts a change and waits for it to finish.
+    Only ``--timeout`` limits the wait. If the command ends early, it reports that the change continues."""
     change = Change()
     try:
         async with waiting(common) as client:
@@ -52,14 +53,15 @@ async def changing_slowly(common: CommonOptions) -> AsyncIterator[tuple[Client, 
 async def wait_until(
     client: Client, what: str, left: Callable[[Cluster], int], is_done: Callable[[Cluster], bool]
 ) -> None:
-    """Waits until the cluster ``is_done``. ``left`` counts ``what`` still has to happen, for the progress on
-    standard error."""
+    """Polls until ``is_done`` is true for the cluster's state, and shows progress on standard error. ``left``
+    returns the number of remaining steps, and ``what`` is their label."""
     total, was_paused = 0, False
     with Progress(what, total, guesses=False) as progress:
         while True:
             try:
                 cluster: Cluster = await client.admin("cluster")
-            except (Unavailable, Overloaded) as error:  # Group 0 elects a leader, or the node has just left.
+            # Group 0 is electing a leader, or the node has just left.
+            except (Unavailable, Overloaded) as error:
                 progress.doing(str(error))
             else:
                 remaining = left(cluster)
@@ -67,7 +69,8 @@ async def wait_until(
                 progress.reached(total - remaining, total)
                 if is_done(cluster):
                     return
-                is_paused = cluster.get("paused", False) and not cluster["moves"]  # Begun moves go on.
+                # Moves in progress continue.
+                is_paused = cluster.get("paused", False) and not cluster["moves"]
                 if is_paused and not was_paused:
                     tell_cause("The balancer is paused. `quorate resume` lets it go on.")
                 was_paused = is_paused
@@ -75,7 +78,7 @@ async def wait_until(
 
 
 async def until_slots_rest(client: Client) -> None:
-    """Waits until no slots are moving, and no group is to be removed."""
+    """Waits until no slots are moving, and no emptied group is waiting to be removed."""
     await wait_until(client, "slots moved", lambda cluster: cluster["slots_left"], _slots_rest)
 
 
@@ -92,8 +95,8 @@ async def run_change(
     unfinished: str = UNFINISHED_MOVES,
     wait: Callable[[Client], Awaitable[None]] = until_slots_rest,
 ) -> int:
-    """Begins a change, waits for its end unless ``background``, and prints the cluster's answer. Says
-    ``unfinished`` if the command ends before the change does."""
+    """Begins a change, waits for its end unless ``background``, and prints the cluster's answer. Prints the
+    message ``unfinished`` if the command ends before the change does."""
     if background:
         async with changing(common) as client:
             answer = await administer(client, operation, *arguments)

@@ -24,12 +24,12 @@ def size(count: int | None) -> str:
 
 
 def moment(since_1970_s: float | None) -> str:
-    """Date and time in UTC."""
+    """Formats a Unix time as date and time in UTC, or a dash for None."""
     return "-" if since_1970_s is None else time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(since_1970_s))
 
 
 RELEASE: Final = (Column("release", lambda release: release or "-"), Column("level", title="max level"))
-"""What a node or a process runs, and the highest feature level that it supports."""
+"""The columns for the release that a node or process runs, and the highest feature level that it supports."""
 PROCESSES: Final = (
     Column("name", title="process"),
     Column("address"),
@@ -48,7 +48,8 @@ _DATABASE: Final = (
 
 
 def process_rows(database: Database) -> list[Row]:
-    """The rows for ``PROCESSES``. Only standbys that report have a lag."""
+    """Returns the rows for the ``PROCESSES`` table. Lag is shown only for standbys that are still
+    reporting."""
     return [
         one if one["state"] in ("standby", "lagging") else {**one, "lag_s": None}
         for one in database["processes"]

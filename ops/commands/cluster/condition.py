@@ -1,4 +1,5 @@
-"""Whether a cluster is healthy, who waits for whom, and what was slow, for a terminal."""
+"""Determines a cluster's health, its contended primitives and its slow calls, and formats them for a
+terminal."""
 
 from __future__ import annotations
 
@@ -22,13 +23,13 @@ from quorate.shards.frontends.monitoring.versions import release_in
 from quorate.shards.replica.system.hosts import host_of_node
 
 SLOW_MAX: Final = 10
-"""The latest slow calls."""
+"""How many of the latest slow calls are shown."""
 NAME_SHOWN: Final = 32
-"""Characters of a name in a line."""
+"""The maximum number of characters of a name that a line shows."""
 CLAIMS_SHOWN: Final = 3
-"""Sessions in a cell of a table."""
+"""The maximum number of sessions that a table cell lists."""
 HOSTS_MIN: Final = 3
-"""A group on this many hosts can lose one."""
+"""The number of hosts that a group needs to survive the loss of one."""
 _TITLES: Final = {
     "bad": "Some calls are blocked or failing",
     "warning": "The cluster is up, but needs attention",
@@ -51,7 +52,7 @@ class Problem(TypedDict):
     text: str
     """The problem."""
     more: str
-    """Its consequence, or what to do."""
+    """The problem's consequence, or what to do about it."""
 
 
 class GroupSummary(TypedDict):
@@ -79,15 +80,15 @@ class Contention(TypedDict):
     type: str
     """The primitive's type."""
     namespace: str
-    """Its namespace."""
+    """The primitive's namespace."""
     name: str
-    """Its name."""
+    """The primitive's name."""
     key: str | None
     """The locked key of a map."""
     holders: list[Row]
-    """Sessions that hold it."""
+    """Sessions that hold the primitive or key."""
     waiting: list[Row]
-    """Sessions that wait for it."""
+    """Sessions that wait for the primitive or key."""
 
 
 class Verdict(TypedDict, total=False):
@@ -154,16 +155,16 @@ _PARTS: Final = {
 _PARTS_ON_DATABASE: Final = {**_PARTS, "sync_ms": "the database", "replication_ms": "the database"}
 
 Ask = Callable[[Sequence[Node]], Awaitable[Mapping[int, NodeStatus]]]
-"""Asks nodes for their status over connections of their own."""
+"""A function that asks nodes for their status, each over a direct connection."""
 
 
 class Condition:
-    """Finds out how the cluster is, through one client. From the second time on, the answer also has what has
-    lasted since the time before."""
+    """Determines the cluster's health through one client. From the second call on, the verdict also includes
+    problems that have persisted since the previous call."""
 
     def __init__(self, client: Client, ask_directly: Ask) -> None:
         """``ask_directly`` asks the nodes that the client's node cannot reach, and those of an older release,
-        which do not know the client's request."""
+        which do not support the client's request."""
         self._client: Final = client
         self._ask_directly: Final = ask_directly
         self._ids: Final = SessionIds()
@@ -171,22 +172,25 @@ class Condition:
         self._overview: Overview | None = None
 
     async def ask(self, status: NodeStatus, limit_s: float) -> Verdict:
-        """Asks all nodes that ``status`` lists. The verdict is empty if its own node does not answer."""
+        """Asks all nodes that ``status`` lists, and returns the verdict. It is empty if the node that
+        reported ``status`` does not answer."""
         nodes = status["nodes"]
         connected = [node["node"] for node in nodes if node["connected"]]
         observed = await self._observer.look(self._client, connected, limit_s)
-        # A node behind a broken link must not pass for dead: the advice would be to replace or recover.
+        # Ask silent nodes directly. A node behind a broken link must not be taken for dead, or the advice
+        # would be to replace it or to recover.
         if silent := [node for node in nodes if node["node"] not in observed.answers]:
             answers = {
                 node: _as_answer(one)
                 for node, one in (await self._ask_directly(silent)).items()
-                if one["cluster"] == status["cluster"]  # Otherwise it has lost its directory.
+                # A node of another cluster has lost its data directory.
+                if one["cluster"] == status["cluster"]
             }
             observed = observed._replace(answers={**answers, **observed.answers})
             connected = sorted({*connected, *answers})
         if status["node"] not in observed.answers:
             return {}
-        # The exit code follows the status, so the verdict must, too.
+        # The exit code is based on ``status``, so the verdict must use the same readiness.
         observed.answers[status["node"]]["status"]["ready"] = status["ready"]
         if self._overview is None:
             names = {node["node"]: node["name"] for node in nodes}
@@ -218,8 +222,8 @@ class Condition:
         }
 
     def with_versions(self, status: NodeStatus) -> NodeStatus:
-        """``status`` with the versions and feature levels that :meth:`ask` has learned from the other nodes.
-        A node knows only its own version, and the oldest ones report no level."""
+        """Returns ``status`` with the versions and feature levels that :meth:`ask` has learned from the other
+        nodes. A node knows only its own version, and the oldest releases report no feature level."""
         sections = {} if self._overview is None else self._overview.sections
         rows = {row["node"]: row for row in sections.get("nodes", ())}
         nodes: list[Node] = []
@@ -231,7 +235,7 @@ class Condition:
 
 
 def _fragile(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> list[int]:
-    """The groups that have too few hosts to lose one."""
+    """Returns the groups that are on too few hosts to survive the loss of one."""
     hosts = {node["node"]: host_of_node(node["name"]) for node in nodes}
     return [
         group for group, its in sorted(replicas.items()) if len({hosts.get(node) for node in its}) < HOSTS_MIN
@@ -239,7 +243,8 @@ def _fragile(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> li
 
 
 def _as_answer(status: NodeStatus) -> NodeObservation:
-    """Stands in for the ``observe`` of a node that was asked directly. A snapshot may fill its link."""
+    """Builds a substitute ``observe`` answer from the status of a node that was asked directly. It reports
+    incoming snapshots, which may be what saturates the node's link."""
     receiving = [one["group"] for one in status["groups"] if any("from" in sent for sent in one["snapshots"])]
     problems = [["replicas", f"catching up in group {group}"] for group in receiving]
     journal: JournalPage = {"last": 0, "seconds": [], "events": [], "slow": []}
@@ -251,7 +256,8 @@ def _as_answer(status: NodeStatus) -> NodeObservation:
 
 
 def _by_key(one: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list[Contention]:
-    """A row for each lock of a map's keys, or a single one, if sessions wait for it."""
+    """Returns a row for each lock that sessions wait for: one per locked key of a map, or a single row for
+    any other primitive."""
     namespace, name = one["name"] or ("", "")
     rows: dict[str, Contention] = {}
     for claim in one["claims"]:
@@ -282,7 +288,7 @@ def _worst(status: Verdict) -> str:
 
 
 def running(status: JudgedStatus) -> list[Node]:
-    """The nodes that are up, also behind a broken link."""
+    """Returns the nodes that are up, including those behind a broken link."""
     return [one for one in status["nodes"] if one["connected"] or one["node"] in status.get("running", ())]
 
 
@@ -307,7 +313,7 @@ def title(status: JudgedStatus) -> str:
 
 
 def reasons(status: Verdict) -> list[str]:
-    """A line for each reason, the worst first."""
+    """Returns a line for each health problem, the worst first."""
     return [printable(f"- {reason['text']} {reason['more']}".rstrip()) for reason in status["health"]]
 
 
