@@ -1,22 +1,23 @@
-"""The gate: who a caller is, until when, and what an unauthenticated caller may cost.
+"""The gate authenticates callers, ends their work when their credentials lapse, and limits the resources that
+unauthenticated callers can use.
 
-Every way into a node passes it: the native port, clients inside the process, the gRPC API, the etcd API, the
-admin endpoint, and a standby's relay. A port only translates. It takes the token out of its protocol, and
-puts a ``Denial`` into its protocol's words.
+Every way into a node goes through the gate: the native port, clients inside the process, the gRPC API, the
+etcd API, the admin endpoint, and a standby's relay. A port only translates. It takes the token out of its
+protocol, and converts a ``Denial`` to its protocol's error.
 
 A connection goes through three steps:
 
-1. The port's ``Door`` counts it, and shakes hands over TLS. Its ``Visit`` is now *unauthenticated*: it has
-   little time and memory, and the door closes it when a newer connection needs the room.
+1. The port's ``Door`` counts it, and performs the TLS handshake. Its ``Visit`` is now *unauthenticated*: it
+   has little time and memory, and the door closes it when a newer connection needs the room.
 2. The node's ``Gate`` identifies the caller by certificate or token, and the door *admits* the visit.
 3. The gate keeps a ``Pass`` for each admitted visit, session and stream. When a token expires, or a token, a
    user or a right is taken away, the gate ends every pass that relied on it.
 
-The trap is in step 3. A check at the start of a call is not enough for work that can outlast the token, so
-each watch, wait and session needs a pass.
+Step 3 is easy to get wrong. A check at the start of a call is not enough for work that can outlast the token,
+so each watch, wait and session needs a pass.
 
 - ``gate.py``: identifies callers, and ends their passes. ``access/standing.py`` has its rule
-- ``authenticator.py``: checks a token's secret; ``cluster_news.py``: whether the node knows the present users
+- ``authenticator.py``: checks a token's secret; ``cluster_news.py``: whether the node knows the current users
 - ``door.py``: the connections of one port; ``accepting.py``: accepts them
 - ``connection_limits.py``, ``refused_clients.py``: counts of open and refused connections
 - ``on_behalf.py``, ``relayed.py``: how another node, or a standby, names the caller that it acts for

@@ -1,6 +1,6 @@
-"""Accepts the TCP connections of clients with few steps.
+"""Accepts clients' TCP connections with little overhead.
 
-Programs that run only for a moment connect again and again. A listener of trio takes a pass of the event loop
+Short-lived programs connect very often. A trio listener takes a pass of the event loop
 and several objects for each connection. Here the node's poller reports connections, several at once if they
 come together.
 """
@@ -23,17 +23,18 @@ from quorate.shards.storage.store.forks import close_in_children, keep_in_childr
 
 _WHAT: Final = "accepting a connection"
 AT_ONCE: Final = 16
-"""Connections that are accepted before the node does other work. A busy node starts a round only every
-``INTERVAL_MAX_S`` of ``shards/runtime/process/round_pacing.py``, and must take in the clients of a node that
-stops."""
+"""The maximum number of connections that are accepted before the node does other work. A busy node starts a
+round only every ``INTERVAL_MAX_S`` of ``shards/runtime/process/round_pacing.py``, and must take in the
+clients of a node that stops."""
 PAUSE_S: Final = 0.1
-"""When the system cannot accept a connection, mostly for want of descriptors, the node tries again after this
-time."""
+"""The seconds to wait before retrying when ``accept`` fails, usually because the process is out of file
+descriptors."""
 _UNSENT: Final[int | None] = getattr(socket, "TCP_NOTSENT_LOWAT", None)
 _UNSENT_BYTES: Final = 16 * 1024
-"""A socket takes no more while so much waits to be sent, as with streams of trio."""
+"""A socket accepts no more data while this many bytes are waiting to be sent. trio's streams use the same
+limit."""
 Accept = Callable[[Any, str], object]
-"""Takes a connected stream, and the host at its other end."""
+"""A callback for a new connection. It gets the connected stream and the peer's host."""
 
 
 class AcceptedStream:
@@ -46,7 +47,7 @@ class AcceptedStream:
 
     @property
     def socket(self) -> AcceptedStream:
-        """This object, which is its own socket."""
+        """Returns ``self``, because this object also implements the socket methods."""
         return self
 
     def fileno(self) -> int:
@@ -62,7 +63,8 @@ class AcceptedStream:
         self._raw.setsockopt(level, option, value)
 
     def shutdown(self, how: int, /) -> None:
-        """Ends the directions that ``how`` names. Raises ``OSError``."""
+        """Shuts down one or both directions of the connection, like ``socket.shutdown``. Raises
+        ``OSError``."""
         self._raw.shutdown(how)
 
     def close(self) -> None:
@@ -98,7 +100,7 @@ async def _pause(error: OSError) -> None:
 
 @contextmanager
 def _copy(listener: trio.SocketListener) -> Iterator[socket.socket]:
-    """The listening socket as one of the standard library."""
+    """Yields a duplicate of the listening socket, as a non-blocking standard library socket."""
     raw = socket.socket(fileno=os.dup(listener.socket.fileno()))
     close_in_children(raw.close)
     try:
@@ -110,7 +112,8 @@ def _copy(listener: trio.SocketListener) -> Iterator[socket.socket]:
 
 
 async def _accept_polled(raw: socket.socket, poller: Poller, accept: Accept) -> OSError:
-    """Accepts connections until the system refuses one, and returns the error."""
+    """Accepts connections as the poller reports them, until ``accept`` fails on the socket. Returns that
+    error."""
     failed = trio.Event()
     errors: list[OSError] = []
 
@@ -127,7 +130,7 @@ async def _accept_polled(raw: socket.socket, poller: Poller, accept: Accept) -> 
                 return
             with Contained(_WHAT, accepted.close):
                 accepted.setblocking(False)
-                with suppress(OSError):  # On some systems it fails if the client has gone already.
+                with suppress(OSError):  # May fail if the client has already disconnected.
                     accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     if _UNSENT is not None:
                         accepted.setsockopt(socket.IPPROTO_TCP, _UNSENT, _UNSENT_BYTES)

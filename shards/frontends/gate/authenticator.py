@@ -3,9 +3,10 @@
 A token's salt carries a fingerprint of its secret (``router/tokens.py``), so a check takes microseconds, and
 a wrong secret costs no more than a right one.
 
-Tokens of older releases have a random salt. Only argon2 can check them, which takes about 20 ms in a thread.
-The first right secret gives the node the fingerprint. Until then checks queue, and the queues take turns: a
-flood from one address delays only callers with the same address and the same token id.
+Tokens of older releases have a random salt. Only argon2 can check those tokens, which takes about 20 ms in a
+thread. Once a client has presented the correct secret, the node caches its fingerprint. Until then checks
+queue, and the queues take
+turns: a flood from one address delays only callers with the same address and the same token id.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ REMEMBERED_MAX: Final = 10_000
 
 
 class Authenticator:
-    """Checks the tokens that clients of a node show."""
+    """Checks the tokens that clients present to a node."""
 
     def __init__(self, access: Callable[[], Access]) -> None:
-        """``access`` returns the present users and tokens."""
+        """``access`` returns the current users and tokens."""
         self.access: Final = access
         self._fingerprints: Final[dict[str, bytes]] = {}
-        """By the stored hash."""
+        """The cached fingerprint of each token's secret, by the token's stored hash."""
         self._queues: Final[dict[Hashable, trio.Lock]] = {}
 
     def has_expired(self, id: str) -> bool:
@@ -39,25 +40,29 @@ class Authenticator:
         return self.access().has_expired(id, time.time())
 
     def recall(self, text: str) -> Token | None:
-        """The token whose secret the text has, even if it has expired. None also while :meth:`is_slow`."""
+        """Returns the token that ``text`` presents the correct secret for, even if it has expired. Returns
+        None if there is none, or if the token still needs its argon2 check (see :meth:`is_slow`)."""
         id, secret = split_token(text)
         token = self.access().tokens.get(id)
         fits = token is not None and hmac.compare_digest(self._fingerprint(token), fingerprint_of(secret))
         return token if fits else None
 
     def is_slow(self, text: str) -> bool:
-        """Whether :meth:`recall` needs :meth:`learn` first. An expired token is not worth that."""
+        """Whether the token in ``text`` needs the slow argon2 check of :meth:`learn` before :meth:`recall`
+        can match it. False for an expired token, which is not worth checking."""
         token = self.access().tokens.get(split_token(text)[0])
         return token is not None and not self._fingerprint(token) and not self.has_expired(token.id)
 
     async def learn(self, text: str, address: str) -> None:
-        """Checks the token that a caller at ``address`` shows with argon2, if it needs that."""
+        """If the token in ``text`` needs it, checks its secret with argon2, and caches the fingerprint if it
+        is correct. ``address`` is the caller's address, for fair queuing."""
         if not self.is_slow(text):
             return
         id, secret = split_token(text)
-        # Each queue lets one check into the next, so the last one has one check for each token.
+        # Three nested queues: by token and address, by token, and global. Each admits one check at a time to
+        # the next, so the global queue has at most one check per token.
         async with self._turn((id, address)), self._turn(id), self._turn(None):
-            if self.is_slow(text):  # Many clients come at once when their token is changed.
+            if self.is_slow(text):  # An earlier check in the queue may have cached it.
                 stored = self.access().tokens[id].hash
                 if await trio.to_thread.run_sync(_verify, stored, secret):
                     self._remember(stored, fingerprint_of(secret))
@@ -77,19 +82,19 @@ class Authenticator:
 
     @asynccontextmanager
     async def _turn(self, key: Hashable) -> AsyncIterator[None]:
-        """A block that runs alone among those with the same key, in the order of their arrival."""
+        """A context manager that runs blocks with the same ``key`` one at a time, in order of arrival."""
         queue = self._queues.setdefault(key, trio.Lock())
         try:
             async with queue:
                 yield
         finally:
-            if not queue.locked():  # A lock with waiters has passed to the first of them.
+            if not queue.locked():  # If it had waiters, the first one now holds the lock.
                 self._queues.pop(key, None)
 
 
 def _verify(stored: str, secret: str) -> bool:
-    """Whether the secret fits the stored hash. argon2 compares in constant time."""
-    from argon2 import PasswordHasher  # which only nodes with older tokens need
+    """Whether the secret matches the stored hash. argon2 compares in constant time."""
+    from argon2 import PasswordHasher  # Only nodes with older tokens need it.
     from argon2.exceptions import Argon2Error, InvalidHashError
 
     try:

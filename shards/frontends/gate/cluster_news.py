@@ -1,12 +1,13 @@
-"""Whether this node knows the cluster's present users and tokens.
+"""Tracks whether this node knows the cluster's current users and tokens. *News* is a confirmation by the
+leader of group 0 that the node is up to date.
 
 Only a leader of group 0 can tell. A node that was away, or is cut off, may have missed a new token, or that
 an old one was revoked. So in a cluster with users it serves no client before the first news since its start,
-and refuses no token that it does not know before it has asked.
+and it asks for news before it refuses an unknown token.
 
 A node that knows no users may have missed the first ones. But if there are none, it has to work while group 0
 has no leader. So before the first news it serves clients only if each peer so far has said in its handshake
-that access control is off. It then reaches no more than a node that is cut off.
+that access control is off. A client can then access no more than it could at a partitioned node.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ from quorate.primitives.wire.records import Query, Read, Type, encode_query
 from quorate.shards.replica.system.timing import Timing
 
 PATIENCE_S: Final = 1.0
-"""With the usual timing, a client waits so long for the answer. Then it tries another node."""
+"""The seconds that a client waits for this node to catch up with group 0, with the default timing. After
+that, the client tries another node."""
 _PAUSE_S: Final = 0.02
 QUESTION: Final = encode_query(
     Query(
@@ -39,12 +41,13 @@ QUESTION: Final = encode_query(
         body=b"",
     )
 )
-"""A read from this node's replica of group 0 that may be no older than the question. The replica answers once
-the leader has told up to where the log is committed, and all of that is applied here."""
+"""A query to this node's replica of group 0 that tolerates no staleness. The replica answers once
+the leader has reported its commit index, and the replica has applied the log up to it."""
 
 
 class ClusterNews:
-    """Asks for news of group 0. Callers share questions, so a flood of unknown tokens asks one at a time."""
+    """Checks with the leader of group 0 that this node's users and tokens are up to date. Concurrent callers
+    share a query, so even a flood of unknown tokens causes only one query at a time."""
 
     def __init__(
         self,
@@ -52,29 +55,31 @@ class ClusterNews:
         wake: Callable[[], None],
         timing: Callable[[], Timing | None],
     ) -> None:
-        """``ask`` sends a request of this node itself to group 0, and ``wake`` tells the engine of it.
-        ``timing`` returns None before the cluster has formed."""
+        """``ask`` sends a request from this node itself to group 0, and ``wake`` wakes the engine to process
+        it.  ``timing`` returns the cluster's timing settings, or None before the cluster has formed."""
         self._ask: Final = ask
         self._wake: Final = wake
         self._timing: Final = timing
         self._asked = self._answered = 0
-        """The numbers of the last question, and of the last one that brought news."""
+        """The serial numbers of the last query that was sent, and of the last query that succeeded."""
         self._is_asking = False
         self._waiting: Final = trio.lowlevel.ParkingLot()
         self.have_come = False
-        """Whether there were news since this node's start."""
+        """Whether the node has caught up with the leader of group 0 at least once since it started."""
         self.is_starting = True
-        """Whether the peers that are running may still be about to connect."""
+        """Whether the node has only just started, so that running peers may not have connected yet."""
         self.are_required = False
         """Whether a peer has connected without saying that access control is off."""
 
     @property
     def are_needed(self) -> bool:
-        """Whether access control may be on without this node's knowledge, as far as it could find out."""
+        """Whether the node must catch up with group 0 before it serves clients, because access control may be
+        on without its knowledge."""
         return not self.have_come and (self.is_starting or self.are_required or self._timing() is None)
 
     async def catch_up(self) -> bool:
-        """Waits until this node knows all that was logged before this call. False if it cannot know."""
+        """Waits until this node has applied everything that group 0 committed before this call. Returns False
+        if that cannot be confirmed in time."""
         timing, wanted = self._timing(), self._asked + 1
         if timing is None:
             return True
@@ -88,11 +93,12 @@ class ClusterNews:
         return self._answered >= wanted
 
     def ask_ahead(self, done: Callable[[], object] = lambda: None) -> None:
-        """Asks without waiting for the answer. ``done`` is called when one has come, with or without news."""
+        """Sends the catch-up query to group 0 without waiting. ``done`` is called when the answer arrives,
+        whether or not the query succeeded."""
         number = self._asked = self._asked + 1
 
         def take(code: int, result: bytes) -> None:
-            if code == Code.OK:  # It counts even if the caller has given up.
+            if code == Code.OK:  # Record success even if the caller has stopped waiting.
                 self.have_come, self._answered = True, max(self._answered, number)
                 self._waiting.unpark_all()
             done()

@@ -8,51 +8,58 @@ from quorate.router.addresses import counted_host
 from quorate.shards.engine.access.audit import Caller
 
 GREETING_S: Final = 5.0
-"""A client has this long for its TLS handshake and its greeting together."""
+"""The seconds that a client has to complete its TLS handshake and send its first protocol message (the
+greeting)."""
 UNAUTHENTICATED_MAX: Final = 4096
-"""Connections of a port whose callers are not identified."""
+"""The maximum number of unauthenticated connections at one port."""
 UNAUTHENTICATED_BYTES_MAX: Final = 16 << 20
-"""Their unfinished requests and unread answers together."""
+"""The maximum total size of the incomplete requests and unread responses of a port's unauthenticated
+connections."""
 LINGERING_MAX: Final = 64
-"""So many of them may make calls, such as health checks, and stay longer than a greeting takes."""
+"""The maximum number of unauthenticated connections that may make calls, such as health checks, and stay open
+past the greeting timeout."""
 UNAUTHENTICATED_CALLS_MAX: Final = 16
 UNAUTHENTICATED_CALL_BYTES_MAX: Final = 4096
-"""One of them may have so many calls under way, each with so many bytes: enough to log in."""
+"""The limits on the number of calls in progress on one unauthenticated connection, and on each call's size.
+They are enough to log in."""
 UNREAD_BYTES_MAX: Final = 1 << 20
-"""If a client leaves more answers than this unread, the node stops reading its requests."""
+"""If a client leaves more than this many bytes of answers unread, the node stops reading its requests."""
 UNREAD_S: Final = 40.0
-"""If it then reads none of them for this time, its connection is closed."""
+"""A connection is closed if its client has too many unread answers, and reads none of them for this many
+seconds."""
 
 
 class ClientLimits(NamedTuple):
-    """How many connections of clients a port takes."""
+    """The limits on a port's client connections: in total, per address, and per user. None means no limit."""
 
     all: int
     per_address: int | None = None
     per_user: int | None = None
 
     def share(self, limit: int | None) -> int | None:
-        """What an address or a user with that limit may have, if clients inside the process count too."""
+        """Returns how many connections an address or a user with the limit ``limit`` may have when in-process
+        clients are counted too: at least the default share. Returns None if there is no limit."""
         return None if limit is None else max(limit, usual_share(self.all))
 
 
 def usual_share(connections: int) -> int:
-    """The part of a port's connections that one address or user gets by default."""
+    """Returns how many of a port's ``connections`` one address or user may have by default: nine tenths."""
     return connections - connections // 10
 
 
 class ConnectionLimit:
-    """How many connections each address, or each user, may have at a time."""
+    """Counts the open connections of each address, or of each user, and enforces a limit on them."""
 
     __slots__ = ("_counts", "most")
 
     def __init__(self, most: int | None) -> None:
-        """None: there is no limit."""
+        """``most`` is the maximum number of connections for each name, or None for no limit."""
         self.most: Final = most
         self._counts: dict[str, int] = {}
 
     def take(self, name: str) -> bool:
-        """Counts another connection. False: ``name`` has as many as it may. An empty name has no limit."""
+        """Counts another connection for ``name``. Returns False, without counting it, if ``name`` is at its
+        limit. An empty name has no limit."""
         if not name or self.most is None:
             return True
         count = self._counts.get(name, 0)
@@ -62,7 +69,7 @@ class ConnectionLimit:
         return True
 
     def release(self, name: str) -> None:
-        """A connection that :meth:`take` has counted is closed."""
+        """Stops counting a connection that :meth:`take` has counted, because it is closed."""
         if name and self.most is not None:
             count = self._counts[name] - 1
             if count:
@@ -72,9 +79,9 @@ class ConnectionLimit:
 
 
 class SessionShares:
-    """Gives each user nine tenths of the sessions that a port keeps for its callers, or more if it may have
-    a larger part of the connections. Only callers without a user count by address, so that a user cannot
-    lock out the others on its host."""
+    """Limits the sessions of each user to nine tenths of a port's sessions, or more if the user's connection
+    limit is a larger fraction. Only callers without a user are counted by address, so that one user cannot
+    lock out the other users on its host."""
 
     def __init__(self, sessions: int, limits: ClientLimits) -> None:
         self._users, self._addresses = (
@@ -86,11 +93,12 @@ class SessionShares:
         return (self._users, caller.user) if caller.user else (self._addresses, counted_host(caller.address))
 
     def take(self, caller: Caller) -> str:
-        """Counts another session, or returns why the caller gets none."""
+        """Counts another session for ``caller``, and returns an empty string. If the caller is at its limit,
+        returns the reason for the refusal instead."""
         limit, name = self._share_of(caller)
         return "" if limit.take(name) else f"{name!r} already has {limit.most} sessions here; close one"
 
     def release(self, caller: Caller) -> None:
-        """A session that :meth:`take` has counted is over."""
+        """Stops counting a session that :meth:`take` has counted, because it has ended."""
         limit, name = self._share_of(caller)
         limit.release(name)

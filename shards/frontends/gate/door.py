@@ -1,9 +1,10 @@
-"""The connections of one port: how many there may be, and what an unauthenticated one may cost.
+"""Limits the number of connections at one port, and the resources that unauthenticated connections can use.
 
 The door never lets unauthenticated connections keep a user out. If it needs room, it closes the oldest of
 them: a user's connection is admitted within a few round trips, so it is never the oldest for long.
 
-Nor do spare connections keep a user out: the door has closed them all before any limit is near.
+Spare connections, which their clients can do without, do not keep a user out either: the door closes them all
+before any limit is near.
 """
 
 from __future__ import annotations
@@ -46,11 +47,11 @@ _DISPLACED: Final = Denial(
 )
 _NO_SPARES: Final = Denial(Cause.CROWDED, "the port has no room for spare connections")
 _CHECKS: Final = 5
-"""How often the door checks for late connections within the time for a greeting."""
+"""How many times per greeting timeout the door checks for connections that have exceeded it."""
 
 
 class Visit:
-    """One connection, from its arrival to its end."""
+    """The state that a port's ``Door`` keeps for one connection, from its arrival until it closes."""
 
     __slots__ = (
         "address",
@@ -67,27 +68,32 @@ class Visit:
 
     def __init__(self, shown: Caller, end: Callable[[Denial], object]) -> None:
         self.shown = shown
-        """The caller as the connection shows it: its address and certificate."""
+        """The caller as identified by the connection alone, without a token: its address and certificate."""
         self.end = end
-        """Closes the connection. Each port replaces it by a function that says why in its protocol."""
+        """A function that closes the connection, given the reason. Each port replaces it with one that also
+        reports the reason in its protocol."""
         self.certificate: Certificate | None = None
         self.address = self.user = ""
-        """The names under which the door counts it; empty if it does not."""
+        """The address and user whose connection limits this connection counts toward; each is empty if it is
+        not counted."""
         self.sharer = "", ""
-        """The address and the user whose shares of the port it takes."""
+        """The (address, user) whose shares of the port's connections this connection counts toward."""
         self.since_s = trio.current_time()
         self.is_greeted = False
-        """Whether the port has seen its protocol. If that takes too long, the door closes the connection."""
+        """Whether the client has sent the first message of the port's protocol. If that takes too long, the
+        door closes the connection."""
         self.has_called = False
         self.wait: trio.CancelScope | None = None
-        """Around its wait for the gate, so that a closed connection leaves no task behind."""
+        """The cancel scope around the wait for authentication. Closing the connection cancels it, so that no
+        task is left behind."""
 
 
 class Entrance(NamedTuple):
-    """How a port takes connections."""
+    """The callbacks and settings with which a ``Door`` hands new connections to its port."""
 
     serve: Callable[[Any, Transfer, Visit], object]
-    """Takes the stream of a connection after its TLS handshake, with what reads and writes it."""
+    """Starts serving a connection after its TLS handshake. It gets the stream, the ``Transfer`` that reads
+    and writes it, and the visit."""
     refusal: Callable[[Denial], bytes]
     """Encodes the reply to a client that the port does not serve at all."""
     transfer: Transfer
@@ -97,10 +103,11 @@ class Entrance(NamedTuple):
 
 @uninterrupted
 class Door:
-    """The connections of one port."""
+    """Accepts the connections of one port, enforces the limits on them, and evicts unauthenticated
+    connections to make room."""
 
     def __init__(self, gate: Gate, name: str, limits: ClientLimits, greeting_s: float = GREETING_S) -> None:
-        """``name`` is for messages, such as "this node"."""
+        """``name`` describes the port in error messages, for example "this node"."""
         self.gate: Final = gate
         self.limits: Final = limits
         self.greeting_s: Final = greeting_s
@@ -110,20 +117,22 @@ class Door:
         self._users: Final = ConnectionLimit(limits.per_user)
         self._address_shares: Final = ConnectionLimit(limits.share(limits.per_address))
         self._user_shares: Final = ConnectionLimit(limits.share(limits.per_user))
-        """Unlike the two limits, the shares count every admitted connection that ``limits.all`` counts. So no
-        caller fills this port by also coming through another one."""
+        """The per-user share of the port. Unlike ``_addresses`` and ``_users``, the two shares count every
+        admitted connection that ``limits.all`` counts, including in-process clients. So a caller cannot fill
+        this port by also connecting through another port."""
         self._visits: Final[dict[Visit, None]] = {}
         self._unauthenticated: Final[OrderedDict[Visit, None]] = OrderedDict()
-        """Oldest first."""
-        # A standby cannot tell which of its connections to close, and it has fewer than this process. So this
-        # door has to close them before the standby is full.
+        """The connections whose callers are not authenticated, oldest first."""
+        # A standby that relays connections cannot tell which of them to close, and it has room for fewer than
+        # this process. So this door must close unauthenticated connections before the standby is full.
         share = max(LINGERING_MAX, limits.all // 8) if gate.relay_key else UNAUTHENTICATED_MAX
         self._unauthenticated_max: Final = min(share, UNAUTHENTICATED_MAX)
         self._spares: Final[dict[Visit, None]] = {}
         most = limits.all // 8 if gate.relay_key else limits.all
         self._lowest_limit: Final = min(most, limits.per_address or most, limits.per_user or most)
         self._kept: Final[OrderedDict[Visit, int]] = OrderedDict()
-        """The bytes that the port keeps for each of them, if any."""
+        """The bytes that the port buffers for each unauthenticated connection. Connections with none are left
+        out."""
         self._kept_bytes = 0
         self._timer: Final = trio.lowlevel.ParkingLot()
         gate.revocations.append(self._drop_revoked)
@@ -152,8 +161,9 @@ class Door:
         return visit
 
     def count_address(self, visit: Visit) -> None:
-        """Applies the limits for each address and user. Clients inside the process skip this, since their
-        callers are counted at another port. Raises :class:`Denied`."""
+        """Counts the connection toward its address's limit, which also makes :meth:`admit` apply the per-user
+        limit. Clients inside the process skip this, since their callers are counted at another port. Raises
+        :class:`Denied`."""
         address = counted_host(visit.shown.address)
         while not self._addresses.take(address):
             if not self._make_room(address):
@@ -161,7 +171,8 @@ class Door:
         visit.address = address
 
     def certify(self, visit: Visit, certificate: Certificate | None) -> str | None:
-        """The connection uses TLS, and its client has shown this certificate. Returns why it is refused."""
+        """Records that the connection uses TLS, and the certificate that its client presented, if any.
+        Returns why the connection must be refused, or None if it is accepted."""
         visit.certificate, visit.shown = certificate, visit.shown._replace(uses_tls=True)
         if certificate is None:
             visit.shown = visit.shown._replace(needs_token=True)
@@ -172,7 +183,8 @@ class Door:
     async def decide(
         self, visit: Visit, shown: Caller, token: str, *, needs_news: bool = True
     ) -> Caller | Denial | None:
-        """Like :meth:`Gate.decide`, but returns None as soon as the connection is closed."""
+        """Authenticates the connection's caller with :meth:`Gate.decide`, and returns the caller or a denial.
+        Returns None as soon as the connection is closed."""
         if visit in self._visits:
             with trio.CancelScope() as visit.wait:
                 found = await self.gate.decide(shown, token, needs_news=needs_news)
@@ -183,8 +195,9 @@ class Door:
     def admit(
         self, visit: Visit, caller: Caller, lapse: Callable[[Denial], object], *, needs_news: bool = True
     ) -> None:
-        """The gate has identified the connection's caller. When that caller is no longer served, the
-        connection is unauthenticated again, and ``lapse`` is called. Raises :class:`Denied`."""
+        """Marks the connection as authenticated for ``caller``, whom the gate has identified. If the caller
+        later loses access, the connection becomes unauthenticated again, and ``lapse`` is called. Raises
+        :class:`Denied`."""
         if visit not in self._visits:
             raise Denied(_DISPLACED)
         if visit.address and caller.user != visit.user:
@@ -198,8 +211,8 @@ class Door:
         self._unauthenticated.pop(visit, None)
 
     def take_spare(self, visit: Visit) -> None:
-        """Marks an admitted connection as one that its client can do without. Raises :class:`Denied` well
-        before the door has to close such connections, so that they do not displace one another."""
+        """Marks an admitted connection as spare: its client can do without it. Raises :class:`Denied` well
+        before the door would start closing spare connections, so that they do not displace one another."""
         if len(self._visits) > self._lowest_limit // 2:
             raise Denied(_NO_SPARES)
         self._spares[visit] = None
@@ -220,7 +233,7 @@ class Door:
         visit.sharer = "", ""
 
     def doubt(self, visit: Visit) -> None:
-        """Counts a connection as the newest unauthenticated one."""
+        """Marks a connection as unauthenticated, and puts it last in the order of eviction."""
         if visit not in self._visits:
             return
         self.gate.release(visit)
@@ -234,7 +247,8 @@ class Door:
         self._timer.unpark()
 
     def weigh(self, visit: Visit, size: int) -> None:
-        """The port now keeps so many bytes for an unauthenticated connection. May close any such one."""
+        """Records that the port now buffers ``size`` bytes for an unauthenticated connection. If the total is
+        over the limit, closes unauthenticated connections, possibly this one."""
         if visit not in self._unauthenticated:
             return
         self._kept_bytes += size - self._kept.get(visit, 0)
@@ -242,13 +256,13 @@ class Door:
             self._kept[visit] = size
         else:
             self._kept.pop(visit, None)
-        if size > UNAUTHENTICATED_BYTES_MAX // 2:  # Its token has ended. Closing all others would not help.
+        if size > UNAUTHENTICATED_BYTES_MAX // 2:  # Its token has lapsed; closing others would not help.
             self.end(visit, _DISPLACED)
         while self._kept_bytes > UNAUTHENTICATED_BYTES_MAX:
             self.end(next(iter(self._kept)), _DISPLACED)
 
     def leave(self, visit: Visit) -> None:
-        """The connection is closed. May be called again."""
+        """Stops counting a connection that has closed. Calling it again has no effect."""
         if visit in self._visits:
             del self._visits[visit]
             self._spares.pop(visit, None)
@@ -264,13 +278,14 @@ class Door:
     # --- Refusals -------------------------------------------------------------------------------------
 
     def refuse(self, visit: Visit, denial: Denial, token: str = "") -> Denied:
-        """Records that a connection is refused for what its client has shown."""
+        """Records that a connection is refused because of its credentials, and returns the exception to
+        raise."""
         if denial.cause != Cause.NO_NEWS:
             self.refused.note_failed(visit.shown.address, denial.text, visit.shown.user)
         return self.gate.refuse(visit.shown, denial, token=token)
 
     def end(self, visit: Visit, denial: Denial) -> None:
-        """Closes a connection that the door does not want any more."""
+        """Closes a connection for the reason ``denial``, and records the refusal."""
         if visit not in self._visits:
             return
         self.leave(visit)
@@ -293,7 +308,8 @@ class Door:
         lapse(denial)
 
     def _make_room(self, address: str = "") -> bool:
-        """Closes the oldest unauthenticated connection, or that of an address. False if there is none."""
+        """Closes the oldest unauthenticated connection, considering only those from ``address`` if it is
+        given. Returns False if there is none."""
         oldest = next((one for one in self._unauthenticated if address in ("", one.address)), None)
         if oldest is not None:
             self.end(oldest, _DISPLACED)
@@ -310,7 +326,8 @@ class Door:
     # --- Tasks ----------------------------------------------------------------------------------------
 
     async def run(self, listeners: Listeners, entrance: Entrance) -> NoReturn:
-        """Accepts connections, and closes the late ones, until cancelled. Closes ``listeners``."""
+        """Accepts connections, and closes those that miss the greeting timeout, until cancelled. Closes
+        ``listeners``."""
         is_plain = self.gate.credentials is None and not self.gate.relay_key
         async with trio.open_nursery() as nursery:
             accept = partial(self._accept, entrance, None if is_plain else nursery)
@@ -330,12 +347,14 @@ class Door:
         for visit in old:
             if not visit.is_greeted:
                 self.end(visit, late)
-        # Clients of etcd keep a connection to each node, and may never call there. They would dial again.
+        # Only connections that have made a call are limited here. etcd clients keep a connection to each
+        # node, even one that they never call, and would just redial.
         for visit in [one for one in old if one.has_called][:-LINGERING_MAX]:
             self.end(visit, _DISPLACED)
 
     def _accept(self, entrance: Entrance, nursery: trio.Nursery | None, stream: Any, host: str) -> None:
-        """Without a ``nursery`` the connection has no handshake, and needs no task."""
+        """Handles a newly accepted connection. ``nursery`` runs its handshake; if it is None, no handshake is
+        needed, and the connection is served without a task."""
         if nursery is None:
             visit = self._entered(entrance, stream, host, lambda denial: stream.socket.close())
             if visit is not None and self._is_counted(entrance, stream, visit):
@@ -386,7 +405,9 @@ class Door:
                 stream.socket.close()
 
     async def _secured(self, entrance: Entrance, stream: Any, visit: Visit) -> Transfer | None:
-        """Finds the caller's address and certificate. None if the connection is refused or lost."""
+        """Reads a standby's relay label and performs the TLS handshake, as far as they apply, to learn the
+        caller's address and certificate. Returns the ``Transfer`` for the connection, or None if it is
+        refused or lost."""
         credentials, transfer = self.gate.credentials, entrance.transfer
         try:
             if self.gate.relay_key:

@@ -30,19 +30,19 @@ from quorate.shards.runtime.process.faults import Contained
 CHECK_S: Final = 1.0
 """How often the gate checks whether users, roles or tokens have changed."""
 START_S: Final = 2.0
-"""The time that peers get to connect to a starting node. It only spares clients a connection that would end
-when a peer with access control comes."""
+"""The seconds that peers get to connect to a starting node before it serves clients. This only spares clients
+from getting a connection that would be closed as soon as a peer with access control connects."""
 MISSING_MAX: Final = 10_000
 NO_NEWS: Final = Denial(
     Cause.NO_NEWS, "the node has no news from the leader of group 0, so it does not know the present users"
 )
 LOCAL_CALLER: Final = Caller("", is_trusted=True)
-"""A client inside the node's process. Without TLS other nodes cannot recognize it, so under access control
-its watches are refused for groups that have no replica on its node."""
+"""The identity of the node's own in-process clients. Without TLS other nodes cannot recognize it, so under
+access control its watches are refused for groups that have no replica on its node."""
 
 
 class Denied(Exception):
-    """The gate refuses a caller. The audit log already has the line."""
+    """Raised when the gate refuses a caller. The refusal is already recorded in the audit log."""
 
     def __init__(self, denial: Denial) -> None:
         super().__init__(denial.text)
@@ -50,28 +50,31 @@ class Denied(Exception):
 
 
 class Need(NamedTuple):
-    """A right for work that a port does itself. The engine checks every request that reaches it."""
+    """A right that a caller needs for work that a port does itself. Requests that reach the engine are
+    checked there instead."""
 
     operation: str
     right: int
     subject: Subject | None = None
-    """The primitive that the right must cover; None: everything."""
+    """The primitive that the right must cover; None if it must cover everything."""
     scope: str = "everything"
-    """The same in words."""
+    """A description of ``subject``, for error messages."""
 
 
 class Pass(NamedTuple):
-    """The claim of a connection, session or stream to go on."""
+    """The permission of a connection, session or stream to continue. The gate calls ``end`` when the caller
+    loses access."""
 
     caller: Caller
     need: Need | None
     end: Callable[[Denial], object]
     needs_news: bool = True
-    """See :meth:`Gate.look`."""
+    """Whether the node's list of users must be confirmed as current by group 0. See :meth:`Gate.look`."""
 
 
 class Gate:
-    """The gate of one node. Without arguments it knows no users, and lets every caller in."""
+    """Authenticates and authorizes the callers of all ports of one node. Without arguments it knows no users,
+    and admits every caller."""
 
     def __init__(
         self,
@@ -82,45 +85,50 @@ class Gate:
         credentials: Credentials | None = None,
         relay_key: bytes = b"",
     ) -> None:
-        """``access`` returns the present users and tokens. With ``credentials``, callers need TLS. Standbys
-        prove with ``relay_key`` where the connections that they pass on come from."""
+        """``access`` returns the current users and tokens. With ``credentials``, callers need TLS. Standbys
+        use ``relay_key`` to sign the original addresses of the connections that they relay."""
         self.access: Final = access
         self.audit: Final = audit or NoAudit()
         self.credentials: Final = credentials
         self.relay_key: Final = relay_key
         self.revocations: Final[list[Callable[[], None]]] = []
-        """For each door, what closes the connections with a revoked certificate."""
+        """One callback for each port, which closes its connections whose certificates are revoked."""
         self._news: Final = news
         self._tokens: Final = Authenticator(access)
         self._missing: Final[set[str]] = set()
-        """Token ids that the cluster lacked when the node asked. Later calls with them need no question."""
+        """The token ids that were still unknown after catching up with group 0. Later calls with these ids do
+        not trigger another catch-up."""
         self._passes: Final[dict[object, Pass]] = {}
         self._missed_is_on: bool | None = None
-        """None, unless the node has missed a change of users. Then: whether access control is on now."""
+        """None, unless a peer knows of a change to the users that this node has missed. In that case, whether
+        access control is on at that peer."""
 
     # --- Who a caller is ------------------------------------------------------------------------------
 
     def look(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial | None:
-        """Returns the caller or its denial; None if only :meth:`decide` can tell. ``shown`` has the address
-        and certificate of the connection. Without ``needs_news``, the users that the node knows will do."""
+        """Authenticates a caller without waiting. Returns the caller, a denial, or None if the decision needs
+        :meth:`decide`. ``shown`` has the connection's address and certificate. If ``needs_news`` is False,
+        the node may rely on the users that it knows, without confirming them with group 0."""
         if self._must_ask(shown, token, needs_news) or (token and self._tokens.is_slow(token)):
             return None
         return self._judge(shown, token, needs_news)
 
     async def decide(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial:
-        """Like :meth:`look`, but waits for news of the cluster and for the check of an older token."""
+        """Authenticates a caller, and returns the caller or a denial. Unlike :meth:`look`, it can wait to
+        catch up with group 0, and for the slow check of a token from an older release."""
         if self._must_ask(shown, token, needs_news):
             if await self.catch_up():
                 if len(self._missing) >= MISSING_MAX:
                     self._missing.clear()
                 self._missing.add(split_token(token)[0])
-            elif self._must_ask(shown, token, needs_news):  # Its start may be over by now.
+            elif self._must_ask(shown, token, needs_news):  # The node's startup wait may have ended.
                 return NO_NEWS
         await self._tokens.learn(token, shown.address)
         return self._judge(shown, token, needs_news)
 
     async def identify(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller:
-        """Like :meth:`decide`, but raises :class:`Denied`."""
+        """Authenticates a caller like :meth:`decide`, and returns it. Raises :class:`Denied` instead of
+        returning a denial."""
         found = self.look(shown, token, needs_news=needs_news)
         if found is None:
             found = await self.decide(shown, token, needs_news=needs_news)
@@ -129,12 +137,13 @@ class Gate:
         return found
 
     def is_unsure(self, caller: Caller) -> bool:
-        """Whether the node has yet to learn if this caller needs a user; see ``cluster_news.py``."""
+        """Whether the node does not know yet if this caller must authenticate, because it has not caught up
+        with group 0; see ``cluster_news.py``."""
         return self._news is not None and self._news.are_needed and not caller.is_trusted
 
     @property
     def lacks_news(self) -> bool:
-        """Whether the node refuses all callers until it has the first news of group 0."""
+        """Whether the node refuses all callers because it has not caught up with group 0 since it started."""
         news = self._news
         return news is not None and not news.have_come and (news.are_needed or bool(self.access().users))
 
@@ -154,7 +163,7 @@ class Gate:
             return True
         if self._news is None or self._news.have_come:
             return False
-        # Without users there is no revocation to miss, so an operator can look at a node without a leader.
+        # Without users there is no revocation to miss, so an operator can inspect a node that has no leader.
         return needs_news and bool(access.users) and shown != LOCAL_CALLER
 
     def _judge(self, shown: Caller, text: str, needs_news: bool) -> Caller | Denial:
@@ -172,7 +181,7 @@ class Gate:
     # --- What it may do -------------------------------------------------------------------------------
 
     def denial(self, caller: Caller, need: Need | None = None, *, needs_news: bool = True) -> Denial | None:
-        """Why an identified caller may not go on now; None if it may."""
+        """Returns why an identified caller may not continue now, or None if it may."""
         if self._is_behind(caller, needs_news):
             return NO_NEWS
         access = self.access()
@@ -188,13 +197,14 @@ class Gate:
         return Denial(Cause.RIGHT, f"{text}, which {caller.user} lacks{REMEDY}")
 
     def require(self, caller: Caller, need: Need | None = None, *, needs_news: bool = True) -> None:
-        """Raises :class:`Denied` if an identified caller may not go on now."""
+        """Raises :class:`Denied` if an identified caller may not continue now."""
         found = self.denial(caller, need, needs_news=needs_news)
         if found is not None:
             raise self.refuse(caller, found, need)
 
     def refuse(self, caller: Caller, denial: Denial, need: Need | None = None, *, token: str = "") -> Denied:
-        """Records a refusal in the audit log, and returns it. The line names the user of an expired token."""
+        """Records a refusal in the audit log, and returns the exception to raise. If ``token`` is an expired
+        token, the log line names its user."""
         if denial.cause == Cause.RIGHT and need is not None:
             target = "cluster" if need.subject is None else need.subject.name
             self.audit.note(caller, need.operation, target, Outcome.REFUSED, denial.text)
@@ -207,8 +217,9 @@ class Gate:
     # --- Until when -----------------------------------------------------------------------------------
 
     def issue(self, holder: object, granted: Pass) -> None:
-        """Keeps a pass until :meth:`release`, or until the gate ends it. Raises :class:`Denied`."""
-        # The next sweep comes only after another change.
+        """Registers a pass for ``holder``, which lasts until :meth:`release` or until its caller loses
+        access. Raises :class:`Denied`."""
+        # Check now: the passes are only rechecked after the next change to users or tokens.
         self.require(granted.caller, granted.need, needs_news=granted.needs_news)
         self._passes[holder] = granted
 
@@ -218,7 +229,8 @@ class Gate:
 
     @contextmanager
     def kept(self, caller: Caller, need: Need | None = None) -> Iterator[None]:
-        """A block with a pass. When the pass ends, the block is cancelled and raises :class:`Denied`."""
+        """A context manager that cancels its block, and raises :class:`Denied`, when ``caller`` loses access
+        or the right ``need``."""
         denials: list[Denial] = []
 
         def end(denial: Denial) -> None:
@@ -236,23 +248,26 @@ class Gate:
             raise Denied(denials[0])
 
     async def catch_up(self) -> bool:
-        """Waits until the node knows the present users. False if it cannot know."""
+        """Waits until the node knows the current users. Returns False if it cannot confirm them with group
+        0."""
         return self._news is None or await self._news.catch_up()
 
     def set_behind(self, is_on: bool | None) -> None:
-        """A peer knows newer users, roles or tokens, with access control on or off. None: no longer."""
+        """Records that a peer knows newer users, roles or tokens than this node. ``is_on`` says whether
+        access control is on at that peer. Pass None when this node has caught up."""
         self._missed_is_on = is_on
         if is_on is not None:
             self._sweep()
 
     @property
     def has_missed_users(self) -> bool:
-        """Whether it sends all users to other nodes, since it has missed a change of them."""
+        """Whether the node sends all users to other nodes, because it has missed a change to the users."""
         return self._missed_is_on is not None and (self._missed_is_on or self.access().is_on)
 
     def require_news(self) -> None:
-        """Access control may be on at a peer that connects. Call this before the engine learns of the peer,
-        so that no request of an unchecked caller reaches it."""
+        """Makes the node refuse clients until it has caught up with group 0, because access control may be on
+        at a peer that is connecting. Call this before the engine learns of the peer, so that no request of an
+        unchecked caller reaches it."""
         if self._news is not None and not self._news.have_come:
             self._news.are_required = True
             self._sweep()
@@ -263,14 +278,15 @@ class Gate:
             drop()
 
     async def run(self) -> NoReturn:
-        """Ends the passes that no longer hold, until cancelled."""
+        """Ends the passes whose callers have lost access, whenever users change or tokens expire. Runs until
+        cancelled."""
         swept: tuple[Access, list[str]] = NO_ACCESS, []
         started_s = trio.current_time()
         while True:
             access, now_s = self.access(), time.time()
             if self._news is not None and not self._news.have_come:
                 self._news.is_starting = trio.current_time() < started_s + START_S
-                self._news.ask_ahead()  # The first caller may come in an outage, when there are none.
+                self._news.ask_ahead()  # Catch up early: group 0 may be down when a caller comes.
             expired = [id for id in access.expires if access.has_expired(id, now_s)]
             if access is not swept[0] or expired != swept[1]:
                 swept = access, expired
@@ -282,7 +298,7 @@ class Gate:
             self.review(holder)
 
     def review(self, holder: object) -> None:
-        """Ends the pass of ``holder`` now, if it no longer holds."""
+        """Rechecks the pass of ``holder``, and ends it now if its caller has lost access."""
         if (granted := self._passes.get(holder)) is None:
             return
         denial = self.denial(granted.caller, granted.need, needs_news=granted.needs_news)

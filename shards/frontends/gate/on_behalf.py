@@ -1,8 +1,9 @@
-"""How a node connects to another one for a caller, and how that node reads it.
+"""Lets a node connect to another node on behalf of a caller, and lets the receiving node identify that
+caller.
 
-The greeting has the caller's address, and a text with its user in place of a token. The text is no secret. It
-counts only with a node's certificate, whose rights it narrows to those of the user. Without TLS a node cannot
-prove that it is one, so it sends the caller's own token.
+The greeting has the caller's address, and a text with its user in place of a token. The text is not a secret.
+It is accepted only together with a node's certificate, whose rights it narrows to those of the user. Without
+TLS a node cannot prove that it is a node, so it sends the caller's own token.
 
 An older release ignores the text, and would give the caller a node's rights. So the connection is used only
 if the node that answers is known to narrow them.
@@ -47,13 +48,15 @@ NOT_SERVED: Final = (
 
 
 def on_behalf_of(caller: Caller) -> str:
-    """The text for a caller that this node has identified."""
+    """Returns the text that a node sends in place of a token, to act on behalf of a caller that it has
+    identified."""
     return f"{ON_BEHALF}{caller.token}:{quote(caller.user)}"
 
 
 def introduced(shown: Caller, hello: Hello, is_from_node: bool) -> tuple[Caller, str]:
-    """The caller and the token of a greeting. ``is_from_node``: the connection comes from a program that may
-    name its caller's address. A node's certificate always allows that."""
+    """Returns the caller and the token that the greeting ``hello`` presents. ``is_from_node`` says that the
+    connection comes from a program that is trusted to report its caller's address. A node's certificate
+    always allows that."""
     caller, token = shown, hello.token
     if shown.is_trusted and token.startswith(ON_BEHALF):
         id, _, user = token.removeprefix(ON_BEHALF).partition(":")
@@ -71,22 +74,24 @@ async def dial_for(
     narrows: Callable[[Welcome], bool],
 ) -> SocketLink:
     """Connects to the node at ``address`` for a client that acts for ``caller``, whose token is ``token``.
-    ``narrows`` says whether the node with a greeting understands the text. Raises ``OSError``."""
+    ``narrows`` gets the other node's greeting, and returns whether that node restricts the connection to the
+    caller's rights. Raises ``OSError``."""
     try:
         host, port = split_address(address)
     except ValueError as error:  # A node may advertise an invalid address.
         raise ConnectionRefusedError(str(error)) from error
     dial = partial(open_stream, host, port, CONNECT_SECONDS)
     stream, transfer = await dial_secured(dial, SYSTEM, credentials, host)
-    # A node with --allow-plaintext falls back to it, and then shows no certificate that could be narrowed.
+    # With --allow-plaintext the connection may be without TLS. It then has no certificate whose rights could
+    # be narrowed, so send the caller's own token.
     if not isinstance(transfer, TlsTransfer) or caller.is_trusted:
         return _LinkFor(stream, transfer, caller.address, token, lambda welcome: True)
     return _LinkFor(stream, transfer, caller.address, on_behalf_of(caller), narrows)
 
 
 class _LinkFor(SocketLink):
-    """Puts the caller into the client's greeting, and checks the answer before the client sees it. A client
-    sends no request until it has that answer."""
+    """A link that inserts the caller's identity into the client's greeting, and checks the other node's
+    answer before the client sees it. A client sends no request until it has that answer."""
 
     __slots__ = ("_address", "_is_introduced", "_narrows", "_token")
 
@@ -102,7 +107,7 @@ class _LinkFor(SocketLink):
         self._address: Final = address
         self._token: Final = token
         self._narrows: Callable[[Welcome], bool] | None = narrows
-        """None once the answer is checked."""
+        """The check to apply to the other node's answer; None once the answer has passed it."""
         self._is_introduced = False
 
     def send(self, data: bytes) -> bool:

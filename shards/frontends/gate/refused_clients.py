@@ -1,6 +1,6 @@
 """Counts the client connections that a node refuses, and logs some of them.
 
-A scan of the port, or a client that tries again and again, brings thousands, which would fill the log.
+A scan of the port, or a client that keeps retrying, causes thousands of refusals, which would fill the log.
 """
 
 from __future__ import annotations
@@ -13,31 +13,34 @@ import trio
 from quorate.shards.logs import log
 
 WARNING_S: Final = 10.0
-"""In this time the node logs once that there are too many connections, and once why it refuses an address."""
+"""The rate limit for warnings. Within this many seconds, the node warns once about too many connections, and
+once for each refused address and reason."""
 ADDRESSES_MAX: Final = 20
-"""Of so many addresses."""
+"""The maximum number of refused addresses that are logged within ``WARNING_S``."""
 
 
 class RefusedClients:
-    """The connections that one node has refused."""
+    """Counts the client connections that one node has refused, and logs them at a limited rate."""
 
     __slots__ = ("_named", "_named_until", "_unnamed", "_warn_at", "failed", "over_limit")
 
     def __init__(self) -> None:
         self.over_limit = 0
-        """How many were refused because there were too many."""
+        """The number of connections that were refused because of a connection limit."""
         self.failed = 0
-        """How many failed to show that they may be served."""
+        """The number of connections that were refused because they failed to authenticate or to greet in
+        time."""
         self._warn_at = -math.inf
         """When the next warning about too many connections may be logged."""
         self._named: Final[set[tuple[str, str]]] = set()
-        """The addresses that were logged lately, with the reason."""
+        """The (address, reason) pairs that were logged in the current interval."""
         self._named_until = -math.inf
         self._unnamed = 0
-        """How many were not logged since the last line."""
+        """The number of refusals that were not logged since the last log line."""
 
     def note_over_limit(self, reason: str) -> None:
-        """A connection is refused because there are too many."""
+        """Counts a connection that was refused because of a connection limit, and logs a rate-limited
+        warning."""
         self.over_limit += 1
         now = trio.current_time()
         if now >= self._warn_at:
@@ -45,7 +48,8 @@ class RefusedClients:
             log.warning("too many client connections", reason=reason, refused=self.over_limit)
 
     def note_failed(self, host: str, reason: str, user: str = "") -> None:
-        """A connection is refused for what the client sent, or did not send."""
+        """Counts a connection that was refused for what its client sent or failed to send, and logs a
+        rate-limited warning."""
         self.failed += 1
         now, named = trio.current_time(), (host, reason)
         if now >= self._named_until:

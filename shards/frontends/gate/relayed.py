@@ -1,8 +1,8 @@
-"""How a standby tells the active process where a connection that it passes on comes from.
+"""Lets a standby tell the active process the original address of a connection that it relays.
 
-A standby copies bytes, also those of TLS, so it cannot add to the protocol. It sends a label first. The label
-is signed with a key that the active process publishes in the database, so a client cannot forge its address.
-A process that publishes no key gets no label.
+A standby only copies bytes, which may be encrypted by TLS, so it cannot add anything to the protocol. Instead
+it sends a label first. The label is signed with a key that the active process publishes in the database, so a
+client cannot forge its address. A process that publishes no key gets no label.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ import trio
 from quorate.shards.engine.access.audit import Caller
 
 _MARK: Final = b"\xff"
-"""No protocol of any port begins with this byte."""
+"""The first byte of a standby's label. No protocol of any port begins with this byte."""
 _SIGNATURE_BYTES: Final = 32
 _HOST_BYTES: Final = 63
-"""Enough for an IPv6 address with its interface."""
+"""The size of the label's host field: enough for an IPv6 address with its interface name."""
 
 
 def label_of(host: str, key: bytes) -> bytes:
-    """The label that a standby sends before the bytes of a client at ``host``."""
+    """Returns the signed label that a standby sends before it relays the bytes of a client at ``host``."""
     named = host.encode()[:_HOST_BYTES].ljust(_HOST_BYTES)
     return _MARK + hmac.digest(key, named, "sha256") + named
 
@@ -31,10 +31,10 @@ def label_of(host: str, key: bytes) -> bytes:
 async def relayed_caller(stream: trio.SocketStream, shown: Caller, key: bytes) -> Caller:
     """Reads the label of a new connection, if it has one, and returns the caller.
 
-    Raises ``OSError`` for a label with another key. Its standby means a process that had this address before,
-    and that may be of another cluster."""
+    Raises ``OSError`` if the label is signed with another key. The standby then meant to reach an earlier
+    process at this address, which may belong to another cluster."""
     label, size = b"", len(_MARK) + _SIGNATURE_BYTES + _HOST_BYTES
-    with suppress(OSError):  # The next reader finds that the connection is lost.
+    with suppress(OSError):  # The next read will notice the lost connection.
         if await stream.socket.recv(1, trio.socket.MSG_PEEK) == _MARK:
             while len(label) < size and (piece := await stream.socket.recv(size - len(label))):
                 label += piece

@@ -1,11 +1,13 @@
-"""Bounds the answers that one connection can make the node keep.
+"""Limits the memory that the unread answers of one connection can occupy in the node.
 
 A call whose answer may be large holds a permit from its beginning until its client has taken the answer.
 Calls that find no permit wait, in their order. So a client that reads gets answers of any size and number,
-and one that does not read makes the node keep only a few. All other calls pass, also while these wait.
+and one that does not read makes the node keep only a few. Calls with small answers need no permit, and run
+even while others wait.
 
 That suits the etcd API, whose reads all wait for one leader. Calls of the gRPC API go to many groups,
-and some may be down. So each begins at once or is refused, and ``rereading`` bounds the answers.
+and some may be down. So each of these calls begins at once or is refused, and ``rereading`` bounds the
+answers.
 
 Streams pace themselves. If many of them together have too much unread, the connection is *congested*, and
 they all wait."""
@@ -27,14 +29,16 @@ from quorate.shards.frontends.grpc.wire.status import Status
 
 FEW_ENTRIES: Final = 4
 SMALL_READS_MAX: Final = 256
-"""Permits for calls whose answers have up to ``FEW_ENTRIES``."""
+"""The number of permits, per connection, for calls whose answers have up to ``FEW_ENTRIES`` entries."""
 LARGE_READS_MAX: Final = 16
-"""Permits for calls whose answers may have more."""
+"""The number of permits, per connection, for calls whose answers may have more than ``FEW_ENTRIES``
+entries."""
 _FREE: Final = nullcontext()
 
 
 class _Permits:
-    """A semaphore that is taken without a checkpoint if it is free. A ``with`` block returns the permit."""
+    """A semaphore that is taken without a checkpoint if it is free. Leaving a ``with`` block releases the
+    permit."""
 
     def __init__(self, count: int) -> None:
         self._free: Final = trio.Semaphore(count)
@@ -53,7 +57,8 @@ class _Permits:
 
 
 class CallLimits:
-    """The permits of one connection. Reads that need no leader have their own, so no outage stops them."""
+    """Limits the concurrent calls of one connection whose answers may be large. Reads that need no leader
+    have separate permits, so that an outage does not block them."""
 
     def __init__(self, link: Link) -> None:
         self._link: Final = link
@@ -61,17 +66,20 @@ class CallLimits:
         self._room: Final = Drain()
         self._batch: Call | None = None
         self._request_bytes = self._unread_bytes = 0
-        """Of the unary calls under way."""
+        """The total sizes of the requests, and of the unread answers, of the unary calls in progress."""
         self._reader: Final = Drain()
         self._reads: Final = Rereading(lambda: self._unread_bytes, self._caught_up)
 
     def blocking_bytes(self, call: Call) -> int:
-        """How much the client has left unread, if a stream has to wait for that; else 0."""
+        """Returns the connection's unread bytes if congestion requires the stream ``call`` to wait, and
+        otherwise 0."""
         congested, dialect = self._link.connection.congested_bytes, self._link.dialect
         if not congested or call.path.endswith(dialect.urgent):
             return 0
         if call.path == dialect.batch and (self._batch is None or self._batch.is_over):
-            self._batch = call  # A program may need an answer before it reads on in its watches and listings.
+            # Exempt one batch stream: a program may need an answer from it before it continues to read its
+            # watches and listings.
+            self._batch = call
         return 0 if call is self._batch else congested
 
     async def room(self, call: Call) -> None:
@@ -106,7 +114,7 @@ class CallLimits:
             return
         if size > SMALL_BYTES and self._request_bytes > HELD_BYTES_MAX:
             raise Failure(Status.RESOURCE_EXHAUSTED, link.dialect.overloaded)
-        if size > SMALL_BYTES and link.is_admitted:  # Or the connection would hold other large requests back.
+        if size > SMALL_BYTES and link.is_admitted:  # Free the window for other large requests.
             link.connection.taken(call, message)
             link.flush()
         self._request_bytes += size

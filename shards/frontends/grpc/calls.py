@@ -1,4 +1,4 @@
-"""The caller of a call, and the errors that end it."""
+"""Types that describe the client of a gRPC call, and the errors that end a call."""
 
 from __future__ import annotations
 
@@ -12,21 +12,23 @@ class Peer(NamedTuple):
     """The client that makes a call."""
 
     caller: Caller
-    """The address, and the user whose certificate the client has shown."""
+    """The client's address, and the user whose certificate it has presented."""
     connection: int
     """The number of the client's connection. It is never used again while the node runs."""
     token: str
-    """The token or secret that the client shows with each call; empty if none."""
+    """The token or secret that the client sends with each call; empty if none."""
     needs_leader: bool = False
-    """Whether the call is to fail while the key space has no leader: the metadata ``hasleader``."""
+    """Whether the call must fail while the key space has no leader. etcd clients ask for that with the
+    metadata ``hasleader``."""
 
 
 class Malformed(Exception):
-    """The bytes are no such message."""
+    """Raised when bytes cannot be decoded as the expected message."""
 
 
 class Failure(Exception):
-    """Ends a call with a status of gRPC, see :class:`~quorate.shards.frontends.grpc.wire.status.Status`."""
+    """An exception that ends a call with a gRPC status; see
+    :class:`~quorate.shards.frontends.grpc.wire.status.Status`."""
 
     def __init__(self, code: int, text: str, trailers: list[tuple[bytes, bytes]] | None = None) -> None:
         super().__init__(text)
@@ -36,7 +38,8 @@ class Failure(Exception):
 
 
 def failure_in(error: Exception) -> Failure | None:
-    """The failure that a method has raised, perhaps in a nursery; None if it raised something else."""
+    """Extracts the ``Failure`` from an exception that a method has raised, looking inside exception groups.
+    Returns None for any other kind of error."""
     if isinstance(error, ExceptionGroup):
         found = [failure_in(one) for one in error.exceptions]
         return found[0] if all(found) else None

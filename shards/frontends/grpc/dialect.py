@@ -11,7 +11,7 @@ from quorate.shards.frontends.grpc.wire.connection import STREAMS_MAX
 
 
 class Dialect:
-    """The words and limits of one interface."""
+    """The error texts, limits and hooks that adapt the shared gRPC server to one API."""
 
     def __init__(
         self,
@@ -33,33 +33,38 @@ class Dialect:
         leave_s: float = 1.0,
     ) -> None:
         self.name: Final = name
-        """For the log: "the port for NAME"."""
+        """The API's name in log messages, as in "the port for NAME"."""
         self.stopped: Final = stopped
         """The status text for streams when the port closes."""
         self.overloaded: Final = overloaded
         """The status text for a call whose connection holds too many bytes of requests."""
         self.urgent: Final = urgent
-        """How the paths of the streams end that never wait for others: leases would end."""
+        """The path suffixes of the streams that never wait when the connection is congested, because leases
+        would expire."""
         self.batch: Final = batch
-        """The path of a stream that carries many calls. One of a connection never waits for other streams."""
+        """The path of the stream that carries many calls. One such stream per connection never waits for
+        other streams."""
         self.weigh: Final = weigh
-        """For the path and request of a unary call: the most entries that its answer can have, and whether it
-        needs no leader. May raise Failure. None if calls go to many groups, and so must not take turns."""
+        """Estimates a unary call's cost from its path and request. Returns the maximum number of entries in
+        its answer, and whether it needs no leader. May raise Failure. None for an API whose calls go to many
+        groups, and so must not queue behind each other."""
         self.is_read: Final = is_read
-        """Without ``weigh``: whether a unary call with this path may be made again."""
+        """Returns whether the unary call with a given path only reads, so that it may be repeated. Used only
+        if ``weigh`` is None."""
         self.check: Final = check
-        """Raises Failure for the request of a stream or direct call that would cost too much to decode."""
+        """Checks the request of a stream, or of a call that runs without a task. Raises Failure if it would
+        cost too much to decode."""
         self.refuse: Final = refuse
-        """Translates a denial of the gate."""
+        """Converts a denial by the gate to this API's error."""
         self.direct_read: Final = direct_read
-        """The path of the direct method that only reads, so that its calls may be made again."""
+        """The path of the read-only method that runs without a task. Its calls may be repeated."""
         self.no_http: Final = no_http
-        """If given, the answer to every request that is not gRPC."""
+        """If not empty, the response body for every request that is not gRPC."""
         self.may_use_tls_1_2: Final = may_use_tls_1_2
-        """Whether the node's setting for that version applies."""
+        """Whether the node's setting that allows TLS 1.2 applies to this API."""
         self.has_silent_streams: Final = has_silent_streams
         """Whether clients open streams long before their first request."""
         self.leave_s: Final = leave_s
-        """When the node stops, calls in flight may take this long."""
+        """The seconds that calls in flight get to finish when the node stops."""
         self.streams_max: Final = streams_max
-        """HTTP/2's limit for the calls of a connection. Clients hold further calls back in silence."""
+        """The HTTP/2 limit on concurrent calls per connection. Clients silently queue any further calls."""

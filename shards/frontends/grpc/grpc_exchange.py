@@ -1,4 +1,4 @@
-"""A stream of gRPC, as the method that serves it sees it."""
+"""The interface through which a streaming method reads and writes its gRPC stream."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ class GrpcExchange:
         self, link: Link, call: Call, limits: CallLimits, allow_pause: Callable[[float], None]
     ) -> None:
         self.allow_pause: Final = allow_pause
-        """Keeps the connection while its client reads nothing for so many seconds."""
+        """A function that keeps the connection open even if its client reads nothing for the given number of
+        seconds."""
         self.peer: Final = link.peer(call)
         self.call: Final = call
         self._link: Final = link
@@ -54,23 +55,26 @@ class GrpcExchange:
 
     @property
     def unsent_bytes(self) -> int:
-        """How much the client does not take yet."""
+        """The number of bytes that are waiting to be sent because the client has not read far enough."""
         return self._limits.blocking_bytes(self.call) or self.call.unsent_bytes
 
     async def drained(self) -> None:
-        """Waits until the client has taken everything."""
+        """Waits until all queued messages have been sent to the client, and the connection is not
+        congested."""
         await self._drain.wait(lambda: self.call.unsent_bytes)
         await self._limits.room(self.call)
 
     def take(self, message: bytes | None, is_end: bool) -> None:
-        """Takes what the client has sent."""
+        """Queues a message from the client for :meth:`receive`. ``is_end`` says that the client will send no
+        more."""
         if message is not None:
             self._received.append(message)
         self._has_ended = self._has_ended or is_end
         self._more.unpark_all()
 
     def on_leave(self, leave: Callable[[], None] | None) -> None:
-        """Makes a node that stops call ``leave``, and serve this call for up to ``Dialect.leave_s``."""
+        """Registers ``leave`` to be called when the node stops, instead of ending this call at once. The call
+        is then served for up to ``Dialect.leave_s``."""
         self.call.leave = leave
 
     def _leave(self) -> None:

@@ -1,6 +1,6 @@
 """One client's connection: hands its calls to their methods, and sends the answers.
 
-Each call passes through here, so this is compiled, unlike the tasks in
+Each call passes through this module, so it is compiled, unlike the tasks in
 :mod:`quorate.shards.frontends.grpc.port`.
 
 A link begins *unauthenticated*. HTTP/2 has no login: the token comes in the headers of each call. So the link
@@ -9,12 +9,13 @@ can happen:
 
 - The gate knows the caller. The link is *admitted*, and parses without screening from now on.
 - The gate refuses. The link stays, and may have a few small calls, which are enough to log in.
-- The gate cannot tell yet. The link is *checked*: it reads nothing until the port calls :meth:`Link.go_on`.
+- The gate cannot tell yet. The link is *being checked*: it reads nothing until the port calls
+  :meth:`Link.go_on`.
 
 Admission only lifts limits. It grants no right, since the next call may carry another token: each method asks
 the gate again. When the token that admitted the link ends, :meth:`Link.lapse` restores the limits.
 
-The trap is in that last step. A refusal tells the client that its call has had no effect, so the link must
+That last step needs care. A refusal tells the client that its call has had no effect, so the link must
 never refuse a call that began while it was admitted.
 """
 
@@ -47,26 +48,31 @@ if TYPE_CHECKING:
     from quorate.router.links.link import ByteLink
 
 SLICE_BYTES: Final = 1 << 20
-"""After sending so much to one client, the node does other work."""
+"""After sending this many bytes to one client, the node does other work."""
 DIRECT_READS_MAX: Final = 512
-"""With more calls under way, reads wait for a permit. Otherwise other users' reads would queue behind all."""
+"""If a connection has more calls than this in progress, its reads run in tasks and wait for a permit.
+Otherwise other users' reads would queue behind all of them."""
 SCREENED_BYTES: Final = 1024
-"""The node screens an unauthenticated client after each so many bytes. A call costs it only a dozen."""
+"""The number of bytes of an unauthenticated client that are parsed between checks of its calls' tokens. It is
+small because a call can take as few as a dozen bytes."""
 CALL_BYTES: Final = 10 * 1024
 HEADER_BYTES: Final = 128
-"""About what the objects of a call with its task take, and those of each of its headers."""
+"""Estimates of memory use: ``CALL_BYTES`` for a call and its task, and ``HEADER_BYTES`` for each of its
+headers."""
 FAILED: Final = "the server could not answer this call; its log says why"
 
 
 class Carrier(Protocol):
-    """Carries plain requests of HTTP and their answers: HTTP/2, or HTTP/1 with its WebSockets. Each method
-    does nothing for a call that is over. :meth:`Link.flush` sends the result."""
+    """The transport for non-gRPC HTTP requests and their responses: HTTP/2, or HTTP/1 with WebSockets. Each
+    method does nothing for a call that is over. :meth:`Link.flush` sends the result."""
 
     def consumed(self, call: Call, size: int) -> None:
-        """So many bytes of the body are done with, so the client may send more."""
+        """Reports that ``size`` bytes of the request body have been processed, so that the client may send
+        more."""
 
     def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
-        """Begins the answer. ``length`` is -1 if it is not known."""
+        """Sends the response's status and headers. ``kind`` is the content type, and ``length`` is -1 if it
+        is not known."""
 
     def write(self, call: Call, parts: list[bytes]) -> None:
         """Sends one message of the answer."""
@@ -76,41 +82,43 @@ class Carrier(Protocol):
 
 
 class Tasks(Protocol):
-    """The port, as its links see it."""
+    """The services that a link needs from its port, such as starting tasks and authenticating callers."""
 
     def now(self) -> float:
-        """The present time in seconds."""
+        """Returns the current time in seconds."""
 
     def begin(self, link: Link, call: Call, message: bytes | None, is_end: bool) -> None:
         """Starts a task that answers a call."""
 
     def is_streaming(self, call: Call) -> bool:
-        """Whether a call is one with many messages."""
+        """Whether the call is to a streaming method."""
 
     def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
-        """Starts a task that answers a request with JSON, of whose body a piece has come."""
+        """Starts a task that answers a JSON request. ``piece`` is the first part of its body."""
 
     def resume(self, link: Link) -> None:
-        """Reads from a link again that was paused."""
+        """Resumes reading from a link that was paused."""
 
     def send_soon(self, link: Link) -> None:
-        """Calls :meth:`Link.push` when other work of the moment is done."""
+        """Schedules a call of :meth:`Link.push` for after the tasks that are ready to run now."""
 
     def wait_for_reader(self, link: Link) -> None:
         """Starts a task that calls :meth:`Link.push` again whenever the client has read what was sent."""
 
     def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
-        """Asks the gate about a caller on an unauthenticated link, and returns its refusal. Otherwise it
-        calls :meth:`Link.admit`, or sets ``is_checked`` and calls :meth:`Link.go_on` later."""
+        """Asks the gate to authenticate a caller on an unauthenticated link. Returns the failure if the gate
+        refuses. Otherwise returns None, and either calls :meth:`Link.admit` at once, or sets ``is_checked``
+        and calls :meth:`Link.go_on` when the gate has decided."""
 
     def note_refusal(self, link: Link, peer: Peer) -> None:
         """Records that a call is refused before its method has begun."""
 
     def weigh(self, link: Link, size: int) -> None:
-        """The node keeps so many bytes for an unauthenticated link. May close any such link."""
+        """Reports that the node buffers ``size`` bytes for an unauthenticated link. If the total is too
+        large, this may close any unauthenticated link."""
 
     def finished(self, link: Link) -> None:
-        """The connection has nothing more to do."""
+        """Closes the link, because it has nothing more to do."""
 
 
 class Link:
@@ -150,7 +158,7 @@ class Link:
         tasks: Tasks,
         dialect: Dialect,
     ) -> None:
-        """``direct`` has the methods that need no task."""
+        """``direct`` has, by path, the methods that run without a task."""
         self.wire: Final = wire
         self.connection: Final = Http2Connection(dialect.overloaded, dialect.streams_max)
         self.dialect: Final = dialect
@@ -158,15 +166,15 @@ class Link:
         self.is_admitted = False
         """Whether the gate has identified a caller on this connection. Methods still check each call."""
         self.is_checked = False
-        """Whether the link waits for the gate. It reads nothing meanwhile, so a user's first calls can be of
-        any size and number."""
+        """Whether the link is waiting for the gate to authenticate a caller. It reads nothing meanwhile, so a
+        valid user's first calls can be of any size and number."""
         self._unscreened = b""
-        """Received bytes that wait for the gate."""
+        """Received bytes that are not parsed yet, because the link is waiting for the gate."""
         self._held_bytes = 0
-        """The calls of an unauthenticated client, as last counted."""
+        """The estimated memory of an unauthenticated client's calls, as last counted."""
         self._admitted_calls: set[Call] = set()
-        """Calls that began before the gate took its admission back. Refusing one would say that it has had no
-        effect."""
+        """The calls that began before the link's admission was revoked. They must not be refused, since a
+        refusal tells the client that the call had no effect."""
         self._has_called = False
         self._peer = Peer(caller, number, "", False)
         """The caller of the last call."""
@@ -174,20 +182,21 @@ class Link:
         self._http: Final = http
         self._tasks: Final = tasks
         self._plain: PlainHttp | None = None
-        """Given if the client speaks HTTP/1."""
+        """The HTTP/1 state of the connection; None unless the client speaks HTTP/1."""
         self._is_sending = False
-        """Whether what is ready will be sent anyway."""
+        """Whether a :meth:`push` is already running or scheduled, so that :meth:`flush` need not schedule
+        one."""
         self.is_draining = False
         """Whether a task waits for the client to read."""
         self.is_paused = False
         """Whether the client's requests are left unread for now."""
         self.room: Callable[[], object] | None = None
-        """Is called once, when the connection is no longer congested."""
+        """A callback to run once, when the connection is no longer congested."""
         self.sent_bytes = 0
-        """How much was given to ``wire``."""
+        """The total number of bytes passed to ``wire`` for sending."""
         self.is_leaving = False
         self.seen_s = tasks.now()
-        """When something last arrived."""
+        """When data last arrived from the client."""
 
     @property
     def is_known(self) -> bool:
@@ -196,7 +205,7 @@ class Link:
 
     @property
     def is_used(self) -> bool:
-        """Whether a call is under way."""
+        """Whether any call is in progress."""
         return self.connection.calls > 0 or (self._plain is not None and self._plain.call is not None)
 
     @property
@@ -206,7 +215,7 @@ class Link:
 
     @property
     def carrier(self) -> Carrier:
-        """The protocol that carries the client's plain requests."""
+        """The protocol object, HTTP/1 or HTTP/2, that carries the client's non-gRPC requests."""
         return self.connection if self._plain is None else self._plain
 
     @property
@@ -215,7 +224,7 @@ class Link:
         return self._peer if self._has_called else None
 
     def peer(self, call: Call) -> Peer:
-        """The caller of a call."""
+        """Returns the ``Peer`` that makes ``call``, and remembers it as the link's last caller."""
         request, last = call.request, self._peer
         self._has_called = True
         if request.token != last.token or request.needs_leader != last.needs_leader:
@@ -225,8 +234,8 @@ class Link:
     # --- What comes in --------------------------------------------------------------------------------------
 
     def take(self, data: bytes) -> bool:
-        """Handles what arrived. Returns False if nothing more shall be received for now. Then the connection
-        has to end, unless it ``is_paused``."""
+        """Handles received bytes. Returns False if reading must stop: temporarily if ``is_paused`` is set,
+        and otherwise because the connection must be closed."""
         self.seen_s = self._tasks.now()
         if not self._take(data):
             return False
@@ -234,7 +243,8 @@ class Link:
         return not self.is_paused
 
     def _take(self, data: bytes) -> bool:
-        """Returns False if the client has broken the protocol."""
+        """Parses and handles received bytes, and sends what is ready. Returns False if the client has
+        violated the protocol."""
         self._is_sending = True
         try:
             if self.is_admitted and data and not self._unscreened:
@@ -274,7 +284,7 @@ class Link:
 
     def _take_screened(self, data: bytes) -> None:
         at = 0
-        self._screen()  # Calls that wait for the gate must not pile up, so no more is parsed before this.
+        self._screen()  # Screen before parsing more, so that unchecked calls cannot pile up.
         while not (self.is_checked or self.wire.is_lost):
             end = len(data) if self.is_admitted or self._plain is not None else at + SCREENED_BYTES
             events, at = self._receive(data[at:end]), end
@@ -285,12 +295,12 @@ class Link:
         self._unscreened = data[at:]
 
     def _screen(self) -> None:
-        """Admits the link at its first valid caller. Until then, refuses calls that would cost too much,
-        before their requests are complete."""
+        """Checks the tokens of the calls so far, and admits the link at its first valid caller. Until then,
+        refuses calls that would cost too much, before their requests are complete."""
         if self.is_admitted or self.is_checked or not self.is_known:
             return
         calls = self._under_way()
-        if not calls:  # A certificate may do, or access control may be off.
+        if not calls:  # Try without a token: a certificate may suffice, or access control is off.
             self._tasks.screen(self, Peer(self._peer.caller, self._peer.connection, "", False), False)
         refusals: dict[str, Failure | None] = {}
         for call in calls:
@@ -310,12 +320,13 @@ class Link:
         call.is_answered = True
         if call.request.is_grpc:
             self.connection.fail(call, refusal.code, refusal.text, refusal.trailers)
-        self.connection.cancel(call)  # If answers are unread, the refusal would wait behind them.
+        self.connection.cancel(call)  # Reset it too, since the refusal would wait behind unread answers.
         if call.cancel is not None:
             call.cancel()
 
     def refusal_of_body(self, call: Call) -> Failure | None:
-        """Why the port must not keep the body of a plain request; None if it may."""
+        """Returns the failure with which to refuse a non-gRPC request whose body is too large for an
+        unauthenticated client. Returns None if the body may be buffered."""
         if self.is_admitted or self.is_checked or call.held <= UNAUTHENTICATED_CALL_BYTES_MAX:
             return None
         refusal = None if call in self._admitted_calls else self._tasks.screen(self, self.peer(call), True)
@@ -324,21 +335,22 @@ class Link:
         return refusal
 
     def admit(self) -> None:
-        """The gate has identified a caller, so the connection gets its full limits."""
+        """Lifts the limits for unauthenticated clients, because the gate has identified a caller on this
+        connection."""
         self.is_admitted = True
         self._admitted_calls = set()
         self.connection.inflated_bytes_max = MESSAGE_BYTES_MAX
 
     def lapse(self) -> None:
-        """The gate no longer serves that caller. The connection stays, since its client may have a new
-        token."""
+        """Restores the limits for unauthenticated clients, because the caller that was admitted has lost
+        access. The connection stays open, since its client may have a new token."""
         self.is_admitted = False
         self._admitted_calls = {call for call in self._under_way() if call.is_answered}
         self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
         self.go_on()
 
     def go_on(self) -> None:
-        """Screens again, and handles what has waited for the gate."""
+        """Checks the calls' tokens again, and handles the data that was waiting for the gate's decision."""
         if not self._take(b""):
             self._tasks.finished(self)
 
@@ -366,7 +378,7 @@ class Link:
                     call.cancel()
             elif call.take is not None:
                 call.take(message, is_end)
-            elif not (call.is_answered or call.is_over):  # The gate may have closed the connection.
+            elif not (call.is_answered or call.is_over):  # Screening may have ended the call.
                 call.is_answered = True
                 if call.request.is_grpc:
                     self._begin(call, message, is_end)
@@ -397,7 +409,8 @@ class Link:
             self.connection.fail(call, Status.INTERNAL, FAILED)
 
     def _begin_silent(self) -> None:
-        """Begins streams that need a leader before their first message, so that they end without one."""
+        """Starts the streams that require a leader without waiting for their first message, so that even a
+        silent stream fails when there is no leader."""
         for call in self.connection.needing_leader:
             if not call.is_answered and self._tasks.is_streaming(call):
                 call.is_answered = True
@@ -433,15 +446,17 @@ class Link:
     # --- What goes out --------------------------------------------------------------------------------------
 
     def flush(self) -> None:
-        """Sends what was answered, soon, together with other answers of the moment."""
-        if not self.is_admitted:  # At once: many calls may answer before the next push.
+        """Schedules the pending output to be sent soon, together with other answers that become ready
+        meanwhile."""
+        if not self.is_admitted:  # Report now: many calls may answer before the next push.
             self._weigh()
         if not self._is_sending:
             self._is_sending = True
             self._tasks.send_soon(self)
 
     def push(self) -> None:
-        """Sends a slice of what is ready, as far as the client reads it, and sees to the rest."""
+        """Sends a bounded amount of the pending output, as far as the client reads it, and arranges for the
+        rest to be sent later."""
         self._is_sending = False
         wire, plain = self.wire, self._plain
         if plain is not None:
@@ -478,7 +493,8 @@ class Link:
             self._tasks.resume(self)
 
     def _read_again(self) -> None:
-        """Leaves reads to tasks, of which only some run at a time."""
+        """Reruns the reads whose answers were dropped for lack of room. They now run in tasks, whose
+        concurrency is limited."""
         for call in self.connection.postponed:
             self._tasks.begin(self, call, call.read, True)
         self.connection.postponed.clear()
@@ -489,7 +505,7 @@ class Link:
             self._tasks.wait_for_reader(self)
 
     def abandon(self) -> None:
-        """The connection has ended: ends all calls."""
+        """Cancels all calls, because the connection has ended."""
         for call in self.connection.abandon() if self._plain is None else self._plain.abandon():
             if call.cancel is not None:
                 call.cancel()
@@ -501,5 +517,6 @@ def _weight(call: Call) -> int:
 
 
 Direct = Callable[[Link, Call, bytes], None]
-"""Answers a call without a task, for the hottest methods: now or later, by ``link.connection.answer`` or
-``fail``, and then ``link.flush``. May raise :class:`~quorate.shards.frontends.grpc.calls.Failure`."""
+"""A handler that answers a call without a task, for the most frequent methods. It answers now or later, by
+calling ``link.connection.answer`` or ``fail``, and then ``link.flush``. May raise
+:class:`~quorate.shards.frontends.grpc.calls.Failure`."""

@@ -10,7 +10,8 @@ import trio
 from quorate.shards.frontends.grpc.calls import Peer
 
 Unary = Callable[[Peer, bytes], Awaitable[bytes]]
-"""Answers one message with one. May raise ``Failure``, like all methods."""
+"""The handler of a unary method: it takes one request and returns one response. Like all handlers, it may
+raise ``Failure``."""
 UNREAD_BYTES_MAX: Final = 1 << 20
 """If the client of a stream leaves more than this unread, its further requests wait."""
 _BATCH: Final = 128
@@ -24,7 +25,7 @@ class Exchange(Protocol):
         """The caller."""
 
     async def receive(self) -> bytes | None:
-        """Returns the client's next message; None: it sends no more."""
+        """Returns the client's next message, or None once the client has finished sending."""
 
     def send(self, message: bytes) -> None:
         """Sends a message; never waits, and never ends the call. Senders pace themselves by
@@ -32,40 +33,44 @@ class Exchange(Protocol):
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that wait for the client: those of this call, or of all if the connection is congested."""
+        """The bytes that are waiting to be sent to the client: those of this call, or those of all calls if
+        the connection is congested."""
 
     async def drained(self) -> None:
-        """Waits until the client has taken everything. Call this before sending more than a little. Any
-        number of tasks may wait: they go on one at a time, in the order in which they came."""
+        """Waits until all queued messages have been sent to the client. Call this before sending more than a
+        little. Any number of tasks may wait; they continue one at a time, in order of arrival."""
 
 
 class Drain:
-    """Where the senders of one call wait for its client."""
+    """Lets the tasks that send on one call wait, in order, until its output has drained."""
 
     def __init__(self) -> None:
         self._turn: Final = trio.Lock()
         self._first: Final = trio.lowlevel.ParkingLot()
 
     async def wait(self, unsent_bytes: Callable[[], int]) -> None:
-        """See :meth:`Exchange.drained`."""
+        """Waits until ``unsent_bytes`` returns 0 or :meth:`wake` is called. Waiting tasks continue one at a
+        time, in order of arrival."""
         if unsent_bytes() or self._turn.locked():
             async with self._turn:
                 if unsent_bytes():
                     await self._first.park()
 
     def wake(self) -> None:
-        """The client has taken everything."""
+        """Wakes the first waiting task. Call it when all output has been sent to the client."""
         self._first.unpark()
 
 
 class Pace:
-    """Keeps the requests of one stream from holding the node up, and from piling up answers."""
+    """Paces the requests of one stream, so that they neither block the node's other tasks nor pile up
+    answers."""
 
     def __init__(self) -> None:
         self._taken = 0
 
     async def keep(self, exchange: Exchange) -> None:
-        """Call this before taking a request."""
+        """Periodically lets other tasks run, and waits if the client has too much unread. Call it before
+        taking each request."""
         self._taken += 1
         if self._taken % _BATCH == 0:
             await trio.lowlevel.checkpoint()
@@ -74,4 +79,4 @@ class Pace:
 
 
 Streaming = Callable[[Exchange], Awaitable[None]]
-"""Serves a call with many messages. The call ends when it returns."""
+"""The handler of a streaming method. The call ends when the handler returns."""

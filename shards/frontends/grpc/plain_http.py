@@ -1,4 +1,4 @@
-"""HTTP/1 on a gRPC port: pages such as ``/health``, etcd's interface as JSON, and WebSockets.
+"""Serves HTTP/1 on a gRPC port: pages such as ``/health``, etcd's interface as JSON, and WebSockets.
 
 Requests come out as the same calls and events as those of HTTP/2."""
 
@@ -19,21 +19,23 @@ from quorate.shards.frontends.grpc.wire.requests import PLAIN_PREFIX, Request
 
 HEAD_BYTES_MAX: Final = 16 * 1024
 EARLY_BYTES_MAX: Final = 64 * 1024
-"""If more than this has come that cannot be handled yet, the node stops reading."""
+"""The node stops reading from a connection that has more than this many received bytes which cannot be
+handled yet."""
 STEPS: Final = 128
-"""After so many chunks, frames and the like, the node does other work."""
+"""The number of chunks, frames and other parser events that are handled before the node does other work."""
 _FED_BYTES: Final = 8 * 1024
 _ORIGIN: Final = re.compile(rb"\Ahttps?://[^/?]*/?", re.IGNORECASE)
 """The beginning of a target in the absolute form, which proxies send."""
 
 Http = Callable[[str], tuple[int, bytes] | None]
-"""Answers a GET request for a path, with its query, by a status and a body: an object of JSON, or else plain
-text. None: there is no such page."""
+"""A function that answers a GET request, given its path and query. It returns the status and the body, which
+is a JSON object or plain text, or None if there is no such page."""
 TYPE: Final = b"application/json"
 
 
 def answer_plain(http: Http | None, method: str, path: str) -> tuple[int, bytes]:
-    """Returns the status and the body of an answer."""
+    """Answers a request other than POST with the page that ``http`` serves. Returns the status and the
+    body."""
     if method != "GET":
         return 405, b'{"error":"only GET and POST are served"}'
     found = None if http is None else http(path)
@@ -41,7 +43,7 @@ def answer_plain(http: Http | None, method: str, path: str) -> tuple[int, bytes]
 
 
 def type_of(body: bytes) -> bytes:
-    """The content type of a page."""
+    """Returns the content type for a response body: JSON or plain text."""
     return TYPE if body[:1] in (b"{", b"") else b"text/plain; charset=utf-8"
 
 
@@ -58,19 +60,19 @@ class PlainHttp:
         self._has_sockets: Final = has_sockets
         self._http = _parser()
         self._is_before_request = True
-        """Whether the parser has got nothing of the next request yet."""
+        """Whether the parser has received no part of the next request yet."""
         self._socket: WebSocket | None = None
         self._in: Final = bytearray()
         self._out: Final[deque[bytes]] = deque()
         self._out_bytes = 0
         self.call: Call | None = None
-        """The request that is being read or answered. Later ones wait."""
+        """The request that is being read or answered. Later requests wait for it."""
         self.is_open = True
-        """Whether the connection goes on once everything is sent."""
+        """Whether the connection stays open after all output is sent."""
         self.has_asked = False
-        """Whether the head of a request has come."""
+        """Whether the headers of at least one request have arrived."""
         self.has_work = False
-        """Whether :meth:`advance` may go on without further data."""
+        """Whether :meth:`advance` may make progress without more data."""
 
     @property
     def is_full(self) -> bool:
@@ -83,11 +85,11 @@ class PlainHttp:
         return len(self._in) + self._out_bytes
 
     def under_way(self) -> list[Call]:
-        """The calls that are not over."""
+        """Returns the calls in progress. With HTTP/1 there is at most one."""
         return [] if self.call is None or self.call.is_over else [self.call]
 
     def abandon(self) -> list[Call]:
-        """Reads and answers nothing more. Returns the calls that were under way."""
+        """Stops reading and answering on this connection. Returns the calls that were in progress."""
         calls = self.under_way()
         for call in calls:
             call.is_over = True
@@ -97,12 +99,12 @@ class PlainHttp:
     # --- What comes in --------------------------------------------------------------------------------------
 
     def receive(self, data: bytes) -> None:
-        """Keeps what arrived for :meth:`advance`."""
+        """Buffers received bytes for :meth:`advance`."""
         if self.is_open:
             self._in.extend(data)
 
     def advance(self) -> list[Event]:
-        """Handles a slice of what has arrived."""
+        """Parses a bounded amount of the received data, and returns the resulting events."""
         events: list[Event] = []
         self.has_work = False
         try:
@@ -173,7 +175,8 @@ class PlainHttp:
     def _begin(self, request: h11.Request, events: list[Event]) -> None:
         given: dict[bytes, bytes] = dict(request.headers)
         if b"content-length" in given and b"transfer-encoding" in given:
-            # A proxy before the node may see the request's end elsewhere (RFC 9112, section 6.1).
+            # A proxy in front of the node might disagree about where the request ends (RFC 9112, section
+            # 6.1).
             raise h11.RemoteProtocolError(
                 "the request has Content-Length and Transfer-Encoding: send only one"
             )
@@ -239,7 +242,7 @@ class PlainHttp:
     # --- What goes out --------------------------------------------------------------------------------------
 
     def take(self) -> bytes:
-        """Returns what to send now. There may be more: call this again until it returns nothing."""
+        """Returns the next bytes to send. There may be more, so call this again until it returns no bytes."""
         parts: list[bytes] = []
         size = 0
         while self._out and size < READY_BYTES:
@@ -260,7 +263,8 @@ class PlainHttp:
             self._send(h11.Response(status_code=status, headers=[*reply_fields(status, kind), size]))
 
     def write(self, call: Call, parts: list[bytes]) -> None:
-        """Sends one message of the answer, as one chunk or frame: some clients parse each of them alone."""
+        """Sends one message of the answer, as one chunk or frame: some clients parse each chunk or frame
+        separately."""
         size = sum([len(part) for part in parts])
         if call.is_over or not size:
             return

@@ -37,44 +37,47 @@ from quorate.shards.runtime.process.faults import Contained, run_contained
 from quorate.shards.runtime.process.listeners import Listeners
 
 NEARLY_FULL: Final = 0.9
-"""Once a port has this share of its maximum of connections, it closes the unused ones."""
+"""Once this fraction of a port's connection limit is in use, the port closes idle connections."""
 IDLE_S: Final = 60.0
-"""A connection is not used if there was no call for this time."""
+"""A connection counts as idle after this many seconds without a call."""
 LATE: Final = "the time that the client gave is over"
 SILENT_CALLS_MAX: Final = 64
-"""So many calls of a connection may stay without a request for longer than a greeting takes."""
+"""The maximum number of calls per connection that may go without a request for longer than the greeting
+timeout."""
 Plain = Callable[[Link, Call, CallLimits], Callable[[], Awaitable[None]]]
-"""Takes a POST request that is not gRPC: sets ``call.take``, and returns the work that answers it."""
+"""A function that accepts a POST request that is not gRPC. It sets ``call.take``, and returns the async
+function that answers the request."""
 
 
 class _Client:
-    """A connection, and what is counted for it."""
+    """The port's state for one connection: its link, its limits and its cached denials."""
 
     __slots__ = ("denials", "limits", "link", "patience_s", "silent", "stream", "visit")
 
     def __init__(self, link: Link, visit: Visit, stream: HasSocketOptions) -> None:
         self.stream: Final = stream
         self.patience_s = 0.0
-        """The longest timeout of its sessions."""
+        """The longest timeout among the connection's sessions. The client may stop reading for that long."""
         self.link: Final = link
         self.visit: Final = visit
         self.limits: Final = CallLimits(link)
         self.denials: Final[dict[str, Denial]] = {}
-        """Recent denials, by token, for which the gate would make the link wait again."""
+        """Recent denials, by token. They are cached because asking the gate again would make the link
+        wait."""
         self.silent: set[int] = set()
-        """The streams that had no request at the last look."""
+        """The ids of the streams that had sent no request at the last periodic check."""
 
     def allow_pause(self, seconds: float) -> None:
-        """See :meth:`GrpcExchange.allow_pause`."""
+        """Keeps the connection open even if its client reads nothing for ``seconds``."""
         if seconds > self.patience_s:
             self.patience_s = seconds
-            if seconds > SILENCE_S:  # The system also ends a connection whose other end reads nothing.
+            if seconds > SILENCE_S:  # The kernel, too, times out a peer that reads nothing.
                 limit_silence(self.stream, math.ceil(seconds))
 
 
 @uninterrupted
 class Port:
-    """All connections of clients to one address. Their links call it as their ``Tasks``."""
+    """Serves all gRPC connections to one address. It implements the ``Tasks`` protocol for their links."""
 
     def __init__(
         self,
@@ -104,7 +107,7 @@ class Port:
         self._transfer: Final = transfer
         self._unread_s: Final = unread_s
         self.unauthenticated_calls = 0
-        """Calls that were refused because the gate could not identify their callers."""
+        """The number of calls that were refused because the gate could not identify their callers."""
         self._open: Final[dict[Link, _Client]] = {}
         self._next = 0
         self._nursery: trio.Nursery | None = None
@@ -112,7 +115,8 @@ class Port:
         """Links with something to send."""
         self._sender: trio.lowlevel.Task | None = None
         self._left: trio.Event | None = None
-        """Exists from :meth:`leave` on; set when no connection is left."""
+        """None until :meth:`leave` is called; then an event that is set when the last connection has
+        closed."""
 
     async def run(
         self, listeners: Listeners, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -141,11 +145,13 @@ class Port:
                     self._close(link)
 
     def _contained(self, link: Link) -> Contained:
-        """A block in which a fault closes one link, and leaves the port's task running."""
+        """Returns a context manager in which an unexpected exception closes only ``link``, and leaves the
+        port's task running."""
         return Contained(self._what, partial(self._close, link))
 
     async def _end_unused(self) -> NoReturn:
-        """Closes connections and calls that only take room."""
+        """Periodically closes idle connections if the port is nearly full, and fails excess calls that have
+        sent no request."""
         while True:
             await trio.sleep(self.door.greeting_s)
             idle_since_s = trio.current_time() - IDLE_S
@@ -169,8 +175,9 @@ class Port:
         client.silent = {call.stream for call in silent}
 
     async def leave(self) -> None:
-        """The node is about to stop: sends further calls to other nodes, and waits for those under way,
-        for up to ``Dialect.leave_s``. Most streams end at once, so that clients continue them elsewhere."""
+        """Prepares for the node to stop: tells clients to make further calls at other nodes, and waits for
+        the calls in progress, for up to ``Dialect.leave_s``. Most streams end at once, so that clients
+        continue them elsewhere."""
         self._left = trio.Event()
         for link in list(self._open):
             with self._contained(link):
@@ -207,7 +214,8 @@ class Port:
         return call.path in self._streaming
 
     async def _run(self, link: Link, call: Call, work: Callable[[], Awaitable[None]]) -> None:
-        """Does the work for a call, in the time that its client gives it. An error ends only this call."""
+        """Runs ``work`` for a call, within the deadline that its client has set. An error ends only this
+        call."""
         if call.is_over:  # Its client has cancelled it already.
             return
         fail = partial(link.connection.fail, call)
@@ -216,7 +224,7 @@ class Port:
         call.cancel = limit.cancel
         with Contained(what, partial(fail, Status.INTERNAL, FAILED)):
             try:
-                with limit:  # It takes the cancellation out of a group that also has a failure.
+                with limit:  # Inside the try, to strip Cancelled from a mixed exception group.
                     await work()
             except Exception as error:
                 failure = failure_in(error)
@@ -271,7 +279,7 @@ class Port:
                 try:
                     link.push()  # With HTTP/1 it also parses the next request.
                 except Exception:
-                    with self._contained(link):  # Made only now, since this loop runs for every answer.
+                    with self._contained(link):  # Entered only on error, since this loop is hot.
                         raise
             if self._ready:
                 await trio.lowlevel.checkpoint()
@@ -285,7 +293,7 @@ class Port:
 
     async def _drain(self, link: Link) -> None:
         wire = link.wire
-        if not wire.queued_bytes:  # The client has read it before this task began, and more may be ready.
+        if not wire.queued_bytes:  # The client read it all before this task began; more may be ready.
             link.push()
         while unread := wire.queued_bytes:
             read, client = link.sent_bytes - unread, self._open.get(link)
@@ -313,7 +321,8 @@ class Port:
     # --- The gate -------------------------------------------------------------------------------------------
 
     def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
-        """See :meth:`~quorate.shards.frontends.grpc.link.Tasks.screen`."""
+        """Authenticates a caller on an unauthenticated link. Returns the failure if the gate refuses;
+        otherwise admits the link, or makes it wait for the gate."""
         client = self._open.get(link)
         if client is None:
             return None
@@ -330,12 +339,14 @@ class Port:
         return None
 
     def callers(self) -> list[Caller]:
-        """The caller of each connection's last call, if the gate accepts it."""
+        """Returns the caller of each connection's last call, leaving out callers that the gate does not
+        accept."""
         found = [self._look(one, peer) for link, one in self._open.items() if (peer := link.last_peer)]
         return [one for one in found if isinstance(one, Caller)]
 
     def _look(self, client: _Client, peer: Peer) -> Caller | Denial | None:
-        # Admission only lifts limits, so it need not wait for news. Each method asks the gate again.
+        # Admission only lifts limits, so it need not wait for the node to catch up with group 0. Each method
+        # asks the gate again.
         found = self.door.gate.look(peer.caller, peer.token, needs_news=False)
         return found or client.denials.get(peer.token)
 
@@ -384,13 +395,13 @@ class Port:
         *arguments: object,
         end: Callable[[], object] | None = None,
     ) -> None:
-        """Starts a task. If it fails, ``end`` is called."""
-        if self._nursery is not None:  # Else the port is being closed.
+        """Runs ``work`` in a new task. If the task fails, ``end`` is called."""
+        if self._nursery is not None:  # Otherwise the port is closing.
             self._nursery.start_soon(run_contained, self._what, end, work, arguments)
 
     def _serve(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
         if isinstance(transfer, TlsTransfer):
-            transfer.session.trust()  # These protocols have no greeting. The link bounds what it keeps.
+            transfer.session.trust()  # No greeting to wait for; the link limits its own buffers.
         wire = SocketLink(
             stream, transfer, poller=self._poller, start=lambda run: self._start(run, end=wire.close)
         )
@@ -412,7 +423,7 @@ class Port:
             self._receive(link)
 
     def _receive(self, link: Link) -> None:
-        """Handles what arrives from now on."""
+        """Starts passing the connection's incoming data to ``link``."""
         ended = partial(self._ended, link)
         if link.wire.is_lost:
             self._close(link)
@@ -421,7 +432,8 @@ class Port:
 
     @staticmethod
     async def _wait(link: Link, ended: Callable[[BaseException | None], object]) -> None:
-        """Does the same in a task, for links that cannot be watched."""
+        """Passes incoming data to ``link`` from a task, for connections that the poller cannot watch. Calls
+        ``ended`` when reading stops."""
         try:
             await link.wire.receive_into(link.take)
         except LinkLost as lost:
@@ -430,7 +442,7 @@ class Port:
             ended(None)
 
     def _ended(self, link: Link, error: BaseException | None) -> None:
-        """Nothing more is received for now."""
+        """Handles the end of reading from ``link``: closes it, unless it is only paused."""
         if error is not None and not isinstance(error, LinkLost):
             with self._contained(link):
                 raise error
@@ -438,7 +450,7 @@ class Port:
             self._close(link)
 
     def _close(self, link: Link) -> None:
-        """Ends a connection and its calls. May be called again."""
+        """Closes a connection and ends its calls. Calling it again has no effect."""
         client = self._open.pop(link, None)
         if client is None:
             return

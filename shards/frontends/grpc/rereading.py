@@ -1,4 +1,4 @@
-"""Bounds the unread answers of reads, without a bound on the reads that run.
+"""Limits the memory of answers that a client has not read, without limiting how many reads run.
 
 A read may wait for a group that is down, for any time. If it held a permit meanwhile, a few such reads would
 stop those of all other groups. So every read begins at once. If its answer finds no room, the answer is
@@ -15,15 +15,18 @@ import trio
 from quorate.shards.frontends.grpc.wire.connection import SMALL_BYTES
 
 KEPT_BYTES_MAX: Final = 64 << 20
-"""With so much unread, only small answers are kept."""
+"""While a client has more than this many unread bytes, only small answers are kept."""
 AGAIN_MAX: Final = 16
-"""Reads that are made again at a time. More would only be dropped again."""
+"""The maximum number of dropped reads that are repeated concurrently. The answers of any more would only be
+dropped again."""
 PATIENCE_S: Final = 0.05
-"""If none of them ends in this time, they no longer count, since their groups may have failed."""
+"""If none of the repeated reads finishes within this many seconds, they stop counting toward ``AGAIN_MAX``,
+since their groups may be down."""
 
 
 class Rereading:
-    """The reads of one stream or connection."""
+    """Runs the reads of one stream or connection. If the client has too much unread, it drops a large answer
+    and repeats the read later."""
 
     def __init__(self, unread_bytes: Callable[[], int], drained: Callable[[], Awaitable[None]]) -> None:
         self._unread_bytes: Final = unread_bytes
@@ -33,7 +36,8 @@ class Rereading:
         self._first: Final = trio.lowlevel.ParkingLot()
 
     async def answer(self, read: Callable[[], Awaitable[bytes]]) -> bytes:
-        """Returns an answer for which there is room. Count it as unread before the next checkpoint."""
+        """Runs ``read``, repeating it until there is room for its answer, and returns the answer. The caller
+        must count the answer as unread before its next checkpoint."""
         answer = await read()
         while len(answer) > SMALL_BYTES and self._unread_bytes() > KEPT_BYTES_MAX:
             del answer

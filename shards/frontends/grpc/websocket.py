@@ -21,13 +21,14 @@ def wants_socket(headers: dict[bytes, bytes]) -> bool:
 
 
 def token_of(headers: dict[bytes, bytes]) -> bytes:
-    """The token in the subprotocols ``Bearer, TOKEN``; empty if there is none. Browsers can set no header."""
+    """Returns the token from the subprotocol list ``Bearer, TOKEN``, or empty bytes if there is none.
+    Browsers use this because they cannot set headers on a WebSocket."""
     first, _, token = headers.get(_PROTOCOL, b"").partition(b",")
     return token.strip() if first.strip().lower() == _BEARER else b""
 
 
 def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
-    """The headers that accept a request for a WebSocket; None if it is faulty."""
+    """Returns the response headers that accept a WebSocket handshake, or None if the request is invalid."""
     key = headers.get(b"sec-websocket-key")
     options = [one.strip() for one in headers.get(b"connection", b"").lower().split(b",")]
     # The key is only echoed, so its form is not checked: scripts often send one of another length.
@@ -45,7 +46,8 @@ def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
 
 
 def frame_head(size: int) -> bytes:
-    """The frame header for a text of this size. ``wsproto`` would copy the text, however large it is."""
+    """Returns the header of a text frame of ``size`` bytes. It is built by hand because ``wsproto`` would
+    copy the text, however large it is."""
     if size < 126:
         return _WHOLE_TEXT + size.to_bytes(1, "big")
     if size < 1 << 16:
@@ -54,19 +56,19 @@ def frame_head(size: int) -> bytes:
 
 
 class WebSocket:
-    """The frames behind the handshake."""
+    """Parses and encodes the frames of a WebSocket after its handshake."""
 
     def __init__(self) -> None:
         self._frames: Final = Connection(ConnectionType.SERVER)
         self.is_open = True
 
     def receive(self, data: bytes) -> None:
-        """Keeps what arrived for :meth:`next`."""
+        """Buffers received bytes for :meth:`next`."""
         self._frames.receive_data(data)
 
     def next(self) -> tuple[bytes, bytes] | None:
-        """Handles a frame, or what has come of it. Returns a piece of the body and what to send, of which
-        both may be empty; None if more has to arrive."""
+        """Handles the next frame, or the part of it that has arrived. Returns a piece of the request body and
+        the bytes to send in reply; either may be empty. Returns None if more data must arrive first."""
         event = next(self._frames.events(), None)
         if event is None:
             return None
@@ -81,6 +83,6 @@ class WebSocket:
         return b"", b""
 
     def close(self) -> bytes:
-        """Returns the last frame."""
+        """Closes the WebSocket, and returns the close frame to send."""
         self.is_open = False
         return self._frames.send(CloseConnection(_NORMAL))

@@ -1,6 +1,6 @@
-"""The changes of each revision of a key space, and their encoding as etcd's events.
+"""Collects the changes of each revision of a key space, and encodes them as etcd watch events.
 
-Watches of the same keys want the same events, so these are encoded once for all.
+Watches of the same keys want the same events, so the events are encoded once and shared.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from quorate.shards.frontends.etcd.wire.translation import encode_entry
 from quorate.shards.frontends.etcd.wire.varints import varint
 
 CHANGE_BYTES: Final = 256
-"""The memory of a change, besides its keys and values."""
+"""The estimated memory overhead of one change, on top of its keys and values."""
 PIECE_BYTES: Final = 64 << 10
-"""Changes of so many bytes are encoded at a time, or a single larger one."""
+"""The maximum size of the changes that are encoded at a time. A single larger change is encoded by itself."""
 PUTS: Final = 1
 REMOVALS: Final = 2
 PREVIOUS: Final = 4
-"""A watch wants a sum of these: the events of puts, those of removals, and the entries that they replace."""
+"""Flags that select what a watch receives: put events, delete events, and each key's previous entry."""
 _EVENTS: Final = b"\x5a"
-"""The field of a ``WatchResponse`` that has an event."""
+"""The protobuf tag of the ``events`` field of a ``WatchResponse``."""
 _FRAGMENT: Final = b"\x38\x01"
 
 
@@ -33,38 +33,42 @@ class Change(NamedTuple):
     """A revision's change of one key."""
 
     entry: EtcdEntry
-    """The entry. If it was removed, only its key and the revision that removed it."""
+    """The entry after the change. For a removal, it has only the key and the revision that removed it."""
     is_removed: bool
     previous: EtcdEntry | None
     """The entry before the change, if the history still has it."""
 
 
 def size_of(change: Change) -> int:
-    """The memory of a change."""
+    """Returns the approximate memory that a change occupies, in bytes."""
     previous = change.previous
     size = CHANGE_BYTES + len(change.entry.key) + len(change.entry.value)
     return size if previous is None else size + len(previous.key) + len(previous.value)
 
 
 class Revision:
-    """All that one revision changed."""
+    """All changes that one revision of the key space made."""
 
     __slots__ = ("_replaced", "number", "parts", "size")
 
     def __init__(self) -> None:
         self.number = 0
         self.parts: Final[list[Change | EtcdRange]] = []
-        """In order. A range was removed at once: reading it gives the entries that it had."""
+        """The changes, in order. An ``EtcdRange`` stands for a whole range that was removed; reading that
+        range gives the removed entries."""
         self.size = 0
         self._replaced: Final[dict[bytes, EtcdEntry | None]] = {}
-        """The entries that its puts have replaced, if it has several steps."""
+        """For each key that this revision put, the entry that it replaced. Filled only if the revision has
+        several steps."""
 
     def before(self, entry: EtcdEntry) -> EtcdEntry | None:
-        """The entry as of the previous revision. etcd's events show that, even if a step has put it."""
+        """Returns ``entry`` as it was in the previous revision, or None if the key did not exist. etcd's
+        events report that version, even if an earlier step of this revision has put the key."""
         return self._replaced.get(entry.key) if entry.mod_revision == self.number else entry
 
     def add(self, event: StreamEvent) -> bool:
-        """Takes the next event of the key space. Returns whether the revision is complete."""
+        """Adds the next event of the key space's stream to this revision. Returns whether the revision is now
+        complete."""
         kind = event.kind
         if kind == PROGRESS:
             return False
@@ -90,14 +94,14 @@ def _entry(key: bytes, row: bytes) -> EtcdEntry:
 
 
 class Load:
-    """The memory that the batches of one revision share."""
+    """Tracks the memory that all batches of one revision share, so that it is counted only once."""
 
     __slots__ = ("holders", "size")
 
     def __init__(self) -> None:
         self.size = 0
         self.holders = 0
-        """The streams that have some of it in their backlogs."""
+        """The number of streams whose backlogs hold a batch of this revision."""
 
 
 class Batch:
@@ -113,8 +117,9 @@ class Batch:
         self._pieces: Final[dict[int, tuple[bytes, int]]] = {}
 
     def piece(self, at: int, wanted: int) -> tuple[bytes, int]:
-        """Encodes the ``wanted`` events of some changes, from number ``at`` on, as fields of a
-        ``WatchResponse``. Also returns the number of the next change."""
+        """Encodes up to ``PIECE_BYTES`` of changes, starting at ``at``, as the event fields of a
+        ``WatchResponse``. The flags ``wanted`` select the events. Returns the bytes and the index of the next
+        change."""
         place = at << 3 | wanted
         piece = self._pieces.get(place)
         if piece is not None:
@@ -146,7 +151,7 @@ def _encode(change: Change, with_previous: bool) -> bytes:
 
 
 def encode_events(header: bytes, watch: int, pieces: Sequence[bytes], *, is_fragment: bool = False) -> bytes:
-    """A ``WatchResponse`` with events for one watch."""
+    """Encodes a ``WatchResponse`` with events for one watch."""
     number = b"\x10" + varint(watch) if watch else b""
     return b"".join(
         (b"\x0a", varint(len(header)), header, number, _FRAGMENT if is_fragment else b"", *pieces)

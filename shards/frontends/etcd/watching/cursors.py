@@ -1,4 +1,4 @@
-"""Hands the revisions of a key space on to the followers whose keys they change."""
+"""Delivers each revision of a key space to the subscribers whose keys it changes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from quorate.shards.frontends.grpc.calls import Failure
 
 
 class Follower:
-    """Wants the changes of the keys from ``start`` to before ``end``, one revision after the other."""
+    """Receives the changes to the keys from ``start`` up to but not including ``end``, revision by
+    revision."""
 
     __slots__ = ("cursor", "end", "following", "start", "wants_previous")
 
@@ -23,45 +24,49 @@ class Follower:
         self.start: Final = start
         self.end: Final = end
         self.following = following
-        """It needs no earlier revision. Its cursor may be further, if its keys have not changed."""
+        """The earliest revision that the subscriber still needs. Its cursor may be further ahead if its keys
+        have not changed since."""
         self.wants_previous: Final = wants_previous
         self.cursor: Cursor | None = None
 
     def take(self, batch: Batch) -> bool:
-        """Takes the changes of a revision. If it returns False, it has not taken them, and gets nothing until
-        it follows the feed again."""
+        """Receives the changes of one revision. Returns False if the subscriber cannot accept them; it then
+        gets nothing until it subscribes to the feed again."""
         raise NotImplementedError
 
     def lost(self, oldest: int) -> None:
-        """The history no longer has its next changes: it begins at ``oldest``. The follower gets no more."""
+        """Called when the subscriber's next changes are no longer in the history, which now begins at
+        ``oldest``. The subscriber gets no further changes."""
         raise NotImplementedError
 
 
 class Cursor:
-    """A place in the history, and the followers that go on from there together."""
+    """A position in the history, and the subscribers that advance from there together."""
 
     def __init__(self, slices: Slices) -> None:
         self._slices: Final = slices
         self._spans: Final = Spans()
         self.followers: Final[dict[Follower, Span]] = {}
         self.done = 0
-        """All followers have this revision."""
+        """The last revision that was delivered to all subscribers."""
         self.begun = 0
-        """Some followers may have this revision. Only those that need a later one can be added."""
+        """The last revision whose delivery has begun. Only a subscriber that needs a later revision can be
+        added."""
 
     def add(self, follower: Follower) -> None:
-        """Adds a follower."""
+        """Adds a subscriber to this cursor."""
         self.followers[follower] = self._spans.add(follower.start, follower.end, follower)
         follower.cursor = self
 
     def remove(self, follower: Follower) -> None:
-        """Removes a follower, which then knows where to go on."""
+        """Removes a subscriber, and records in it the revision from which it must resume."""
         self._spans.remove(self.followers.pop(follower), follower)
         follower.cursor = None
         follower.following = max(follower.following, self.done + 1)
 
     async def hand_on(self, revision: Revision, space: KeySpace) -> None:
-        """Hands on the next revision, in slices. Raises Failure; then it can be repeated."""
+        """Delivers the next revision to the subscribers, letting other tasks run in between. Raises Failure,
+        after which the call can be retried."""
         number, spend = revision.number, self._slices.spend
         self.begun = max(self.begun, number)
         batches: dict[Span, Batch] = {}
@@ -85,7 +90,7 @@ class Cursor:
         self.done = number
 
     async def _sort(self, change: Change, batches: dict[Span, Batch], load: Load) -> None:
-        """Adds a change to the batch of each span that contains its key."""
+        """Adds a change to the batch of each watched key range (span) that contains its key."""
         await self._slices.spend()
         spans = self._spans.containing(change.entry.key)
         if not spans:
@@ -109,7 +114,8 @@ class Cursor:
         batches: dict[Span, Batch],
         load: Load,
     ) -> None:
-        """The same for the entries of a removed range. It reads only what the followers need of them."""
+        """Adds a deletion to ``batches`` for each entry of the range ``removed``. Reads only the part of the
+        range, and the values, that the subscribers need."""
         number, put = removed.revision + 1, earlier.remove(removed)
         concerned = await self._concerned(removed, number)
         if not concerned:
@@ -136,7 +142,8 @@ class Cursor:
             await self._sort(Change(gone, True, revision.before(entry)), batches, load)
 
     async def _concerned(self, removed: EtcdRange, number: int) -> list[Follower]:
-        """The followers that lack the revision ``number``, and follow keys of a range that it removed."""
+        """Returns the subscribers that still need the revision ``number``, and whose keys overlap the range
+        that it removed."""
         start, end = removed.key, end_of(removed.key, removed.range_end)
         found: list[Follower] = []
         for span in self._spans.all():
@@ -146,7 +153,8 @@ class Cursor:
         return found
 
     async def skip(self, oldest: int) -> None:
-        """Goes on at ``oldest``, without the followers that need an earlier revision."""
+        """Advances the cursor to the revision ``oldest``. Subscribers that need an earlier revision are
+        removed, and told that it was compacted."""
         self.begun = max(self.begun, oldest - 1)
         await self._lose([follower for follower in self.followers if follower.following < oldest], oldest)
         self.done = self.begun = oldest - 1

@@ -1,9 +1,9 @@
-"""The changes of a key space, for all watches of etcd's clients at this node.
+"""Distributes the changes of a key space to all watches of etcd clients at this node.
 
-One watch of the cluster serves all followers that are up to date: the *live* cursor. A follower that begins
-at an earlier revision, or whose client was too slow, first joins a *replay*. That is a cursor which reads the
-last revisions from memory, and earlier ones from the history. Only a few replays run at a time. The followers
-that come meanwhile share the next one. No cursor ever waits for a client.
+One watch of the cluster serves all subscribers that are up to date: the *live* cursor. A subscriber that
+begins at an earlier revision, or whose client was too slow, first joins a *replay*. That is a cursor which
+reads the last revisions from memory, and earlier ones from the history. Only a few replays run at a time. The
+subscribers that arrive meanwhile share the next replay. No cursor ever waits for a client.
 
 Without a leader, a node with a replica still accepts new watches, at its own revision. Their past events wait
 for a leader, unless they are in memory.
@@ -33,20 +33,22 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.runtime.process.faults import faults
 
 RECENT_BYTES_MAX: Final = 8 << 20
-"""Recent changes that stay in memory: when a node has restarted, many watches come back at once."""
+"""The maximum size of the recent changes that stay in memory. They serve the many watches that reconnect at
+once after a node has restarted."""
 REPLAYS_MAX: Final = 3
-"""So many replays run from memory, and as many from the history."""
+"""The maximum number of concurrent replays from memory. The same number may run from the history."""
 RETRY_S: Final = 0.2
 PATIENCE_S: Final = 1.0
-"""When the leader has not answered for so long, the feed checks whether there still is one."""
+"""If the leader has not answered for this many seconds, the feed checks whether there still is a leader."""
 IDLE_S: Final = 60.0
-"""When nothing has used the feed for so long, it stops. Events cost time at all nodes that get them."""
+"""The feed stops after it has been unused for this many seconds, because events cost CPU time at every node
+that receives them."""
 
 Result = TypeVar("Result")
 
 
 async def patiently(read: Callable[[], Awaitable[Result]]) -> Result:
-    """Repeats a read until it succeeds. Raises Failure only if the caller may not read."""
+    """Retries a read until it succeeds. Raises Failure only if the caller may not read."""
     while True:
         try:
             return await read()
@@ -62,17 +64,19 @@ async def _pause(error: Exception) -> None:
 
 
 class _Replays:
-    """The replays of one kind."""
+    """A pool of replays, which are cursors that catch subscribers up on past revisions. One pool reads from
+    memory, another from the history."""
 
     def __init__(self, slices: Slices) -> None:
         self._slices: Final = slices
         self._next = Cursor(slices)
         self._running: Final[dict[int, Cursor]] = {}
-        """By worker. They outlast a fault of the feed's task."""
+        """The cursor that each worker is replaying, by worker number. It is kept here so that it survives a
+        failure of the feed's task."""
         self._idle: Final = trio.lowlevel.ParkingLot()
 
     def add(self, follower: Follower) -> None:
-        """Adds a follower to the next replay."""
+        """Adds a subscriber to the replay that starts next."""
         cursor = self._next
         if not cursor.followers or follower.following <= cursor.done:
             cursor.done = follower.following - 1
@@ -91,18 +95,19 @@ class _Replays:
 
 
 class Feed:
-    """The changes of one key space."""
+    """Reads the changes of one key space, and distributes them to this node's subscribers."""
 
     def __init__(
         self, space: KeySpace, source: Source, usage: ClientUsage, has_leader: Callable[[], bool]
     ) -> None:
-        """``space`` has the rights of the node. The feed runs while ``usage`` counts a watch or waiter."""
+        """``space`` accesses the key space with the node's own rights. The feed runs while ``usage`` counts
+        at least one watch or waiting call."""
         self.space = space
         self.source: Final = source
         self.usage: Final = usage
         self.slices: Final = Slices()
         self.inner_watches = 0
-        """The watches that the feed itself has open at the cluster."""
+        """The number of watches that the feed itself has open at the cluster."""
         self._has_leader: Final = has_leader
         self._live: Final = Cursor(self.slices)
         self._near: Final = _Replays(self.slices)
@@ -112,17 +117,18 @@ class Feed:
         self._is_going = False
         self._used_s = 0.0
         self._joining = 0
-        """The replays whose followers are moving to the live cursor, which waits for them."""
+        """The number of replays that are moving their subscribers to the live cursor. The live cursor pauses
+        until it is 0."""
         self._resting: Final = trio.lowlevel.ParkingLot()
-        """Where the live cursor waits."""
+        """The live cursor parks here while the feed is stopped, or while replays are joining it."""
         self._awaited: Final[dict[trio.Event, int]] = {}
         """The revision that each caller of :meth:`reached` waits for."""
 
     # --- For followers --------------------------------------------------------------------------------
 
     async def state(self, space: KeySpace) -> State:
-        """The present state; without a leader, the one that this node has. Waits until it knows one. Raises
-        Failure if the caller, who uses ``space``, may not read."""
+        """Returns the key space's current state, or this node's local state if there is no leader. Retries
+        until it gets either. Raises Failure if the caller, who uses ``space``, may not read."""
         timeouts = Pauses(PATIENCE_S, REQUEST_S)
         while True:
             with trio.move_on_after(timeouts.next_s()):
@@ -131,7 +137,7 @@ class Feed:
                 )
 
     def begin(self, present: int) -> None:
-        """Starts the feed behind the ``present`` revision, unless it is going."""
+        """Starts the feed just after the revision ``present``, unless it is already running."""
         self._used_s = trio.current_time()
         if not self._is_going:
             self._is_going = True
@@ -140,32 +146,34 @@ class Feed:
 
     @property
     def revision(self) -> int:
-        """The last revision that all live followers have."""
+        """The last revision that was delivered to all up-to-date subscribers."""
         return self._live.done
 
     @property
     def latest(self) -> int:
-        """The last revision that some live follower may have."""
+        """The last revision whose delivery to the up-to-date subscribers has begun."""
         return self._live.begun
 
     def follow(self, follower: Follower) -> None:
-        """Hands the follower what it lacks, and then each new revision. The feed must have begun."""
+        """Delivers to the subscriber the past revisions that it lacks, and then each new revision. Call
+        :meth:`begin` first."""
         if follower.following > self._live.begun:
             self._live.add(follower)
         else:
             (self._near if follower.following in self._recent else self._far).add(follower)
 
     def leave(self, follower: Follower) -> None:
-        """Hands the follower nothing more."""
+        """Stops delivering changes to the subscriber."""
         if follower.cursor is not None:
             follower.cursor.remove(follower)
 
     def is_current(self, follower: Follower) -> bool:
-        """Whether the follower has everything up to :attr:`revision`, and needs everything behind it."""
+        """Whether the subscriber has received everything up to :attr:`revision`, and needs every revision
+        after it."""
         return follower.cursor is self._live and follower.following <= self._live.done + 1
 
     async def reached(self, revision: int) -> None:
-        """Waits until all live followers have a revision."""
+        """Waits until ``revision`` has been delivered to all up-to-date subscribers."""
         if self._live.done >= revision:
             return
         event = trio.Event()
@@ -178,7 +186,7 @@ class Feed:
     # --- The cursors ----------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Serves the followers until cancelled."""
+        """Delivers changes to the subscribers until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.source.run)
             for replays in (self._near, self._far):
@@ -198,7 +206,7 @@ class Feed:
         return trio.current_time() >= self._used_s + IDLE_S
 
     async def _replay(self, cursor: Cursor) -> None:
-        """Hands on revisions until the followers can join the live cursor."""
+        """Delivers past revisions to the subscribers of ``cursor`` until they can join the live cursor."""
 
         def needs_no_history() -> bool:
             return not cursor.followers or cursor.done >= self._live.begun or cursor.done + 1 in self._recent
@@ -225,7 +233,9 @@ class Feed:
             self._resting.unpark()
 
     async def _try(self, cursor: Cursor, advance: Callable[[], Awaitable[None]]) -> None:
-        """Advances a cursor. After an error it can go on: from its place, or from the oldest revision."""
+        """Calls ``advance`` and handles its errors, so that the cursor can continue. After a transient error
+        the cursor keeps its position. After a gap in the history it skips to the oldest available
+        revision."""
         try:
             await advance()
         except (Failure, QuorateError) as error:
@@ -240,7 +250,8 @@ class Feed:
                 self._forget_recent(0)
 
     async def _read(self, cursor: Cursor, is_over: Callable[[], bool]) -> None:
-        """Hands on the revisions of the history. Raises Failure and QuorateError."""
+        """Opens a watch at the cursor's position, and delivers its revisions until ``is_over`` returns True.
+        Raises Failure and QuorateError."""
         async with self.source.events(cursor.done) as events:
             self.inner_watches += 1
             try:
@@ -248,7 +259,8 @@ class Feed:
                     revision = Revision()
                     while not revision.add(await events.next()):
                         pass
-                    # The first revision of a key space has no events. A larger gap follows its deletion.
+                    # A gap of one is normal, since a key space's first revision has no events. A larger gap
+                    # means that the key space was deleted.
                     if cursor.done > FIRST and revision.number > cursor.done + 2:
                         raise refusal(Refusal.COMPACTED)
                     if revision.number <= cursor.done:
@@ -261,7 +273,7 @@ class Feed:
                 self.inner_watches -= 1
 
     async def _hand_on(self, revision: Revision) -> None:
-        """Hands a new revision to the live followers, and keeps it for replays."""
+        """Delivers a new revision to the up-to-date subscribers, and keeps it in memory for replays."""
         while self._joining:
             await self._resting.park()
         if revision.number not in self._recent:

@@ -7,19 +7,22 @@ from typing import Final
 import trio
 
 SLICE_STEPS: Final = 500
-"""A step takes some microseconds: it looks up one change, sends one answer, or copies ``STEP_BYTES``."""
+"""The number of work steps in one slice, after which other tasks may run. A step takes a few microseconds: it
+looks up one change, sends one response, or copies ``STEP_BYTES``."""
 STEP_BYTES: Final = 1024
 
 
 class Slices:
-    """A budget that many tasks share. So a thousand busy streams delay the node no longer than one."""
+    """A work budget that many tasks share, and must yield to renew. So a thousand busy streams delay the node
+    no longer than one stream does."""
 
     def __init__(self) -> None:
         self._left = SLICE_STEPS
         self._turn: Final = trio.Lock()
 
     async def spend(self, steps: int = 1) -> None:
-        """Call this before some work. It waits for a later slice if the present one is used up."""
+        """Charges ``steps`` to the budget; call it before doing the work. If the current slice is used up, it
+        first lets other tasks run."""
         if self._left <= 0:
             async with self._turn:
                 if self._left <= 0:

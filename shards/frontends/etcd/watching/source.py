@@ -1,7 +1,7 @@
-"""Where the feed gets the events of a key space: from this node's replica, or from another node.
+"""Gets the events of a key space for the feed: from this node's replica, or from another node.
 
 A node forwards calls, but no watches. So without a replica of the key space's group, it connects to a node
-that has one, as a client. Only its certificate can show there that it is a node.
+that has one, as a client. There, only a TLS certificate can prove that it is a node.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ NO_EVENTS: Final = (
 
 
 class Source:
-    """The events of the key space of one namespace."""
+    """Opens watches on the key space of one namespace, at this node or at another node."""
 
     def __init__(
         self,
@@ -44,7 +44,8 @@ class Source:
         gate: Gate,
         soon: Soon,
     ) -> None:
-        """``connect`` opens a connection to this node, which has ``address``, with the node's own rights."""
+        """``connect`` opens an in-process connection to this node, with the node's own rights. ``address`` is
+        this node's address for native clients."""
         self._view: Final = view
         self._address: Final = address
         self._namespace: Final = namespace
@@ -52,13 +53,14 @@ class Source:
         self._gate: Final = gate
         self._soon: Final = soon
         self.primitive: PrimitiveId | None = None
-        """The key space that was watched last."""
+        """The id of the key space that was watched most recently; None before the first watch."""
         self._needing: Final[set[trio.CancelScope]] = set()
 
     @asynccontextmanager
     async def events(self, after: int) -> AsyncIterator[WatchPort]:
-        """The events after a revision, also a compacted one that is still kept. Raises Failure and
-        QuorateError. Each watch has a client of its own, since a watch that lags delays its client's calls.
+        """Opens a watch for the events after the revision ``after``, which may be compacted as long as it is
+        still stored. Raises Failure and QuorateError. Each watch has its own client, since a lagging watch
+        delays its client's calls.
         """
         async with attach([self._address], self._dial, name="etcd watches") as client:
             client.driver.soon = self._soon
@@ -76,7 +78,8 @@ class Source:
         return await dial_as_loaded(address, self._gate.credentials)
 
     def _is_admitted(self) -> bool:
-        """Whether other nodes serve this one as a client."""
+        """Whether other nodes would accept this node as a client: it has a certificate, or access control is
+        off."""
         return self._gate.credentials is not None or not self._gate.access().is_on
 
     def _has_events(self) -> bool:
@@ -84,7 +87,8 @@ class Source:
 
     @contextmanager
     def needed(self) -> Iterator[None]:
-        """A block that waits for events. It ends, and Failure is raised, if this node cannot get any."""
+        """A context manager for code that waits for events. It raises Failure, cancelling the block, as soon
+        as this node cannot get events."""
         if self._has_events():
             with trio.CancelScope() as scope:
                 self._needing.add(scope)
@@ -97,7 +101,8 @@ class Source:
         raise Failure(Status.UNAVAILABLE, NO_EVENTS)
 
     async def run(self) -> None:
-        """Ends the blocks of :meth:`needed` when it has to, until cancelled."""
+        """Periodically checks that this node can still get events, and otherwise cancels all :meth:`needed`
+        blocks. Runs until cancelled."""
         while True:
             await trio.sleep(CHECK_S)
             if self._needing and not self._has_events():

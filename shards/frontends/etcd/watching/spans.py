@@ -1,4 +1,4 @@
-"""An index of watched keys and ranges. Finding those that contain a key takes logarithmic time."""
+"""An index of watched keys and ranges. Finding the ranges that contain a key takes logarithmic time."""
 
 from __future__ import annotations
 
@@ -7,18 +7,19 @@ from typing import Any, Final
 from quorate.primitives.types.etcd.wire import KEY_BYTES_MAX
 
 BEHIND_ALL: Final = b"\xff" * (KEY_BYTES_MAX + 1)
-"""The end of a range that goes on to the last key."""
+"""A value that sorts after every valid key. It is the end of an unbounded range."""
 
 
 def end_of(key: bytes, range_end: bytes) -> bytes:
-    """The first key behind a range, which is given as in etcd's requests."""
+    """Returns the exclusive end of a range that is given as in etcd's requests, by ``key`` and
+    ``range_end``."""
     if not range_end:
         return key + b"\x00"
     return BEHIND_ALL if range_end == b"\x00" else range_end
 
 
 class Span:
-    """The keys from ``start`` to before ``end``, and their followers.
+    """A watched range of keys, from ``start`` up to but not including ``end``, and its subscribers.
 
     A span of several keys is also a node of a treap: ordered by its bounds, and a heap by ``rank``."""
 
@@ -35,11 +36,11 @@ class Span:
         """The greatest end in this subtree."""
 
     def precedes(self, other: Span) -> bool:
-        """Whether it comes before ``other`` in the tree."""
+        """Whether this span comes before ``other`` in the tree."""
         return self.end < other.end if self.start == other.start else self.start < other.start
 
     def measured(self) -> Span:
-        """Sets ``reach`` after a child has changed. Returns itself."""
+        """Recomputes ``reach`` after a child has changed. Returns this span."""
         reach, left, right = self.end, self.left, self.right
         if left is not None and left.reach > reach:
             reach = left.reach
@@ -50,7 +51,7 @@ class Span:
 
 
 class Spans:
-    """The spans that have followers."""
+    """An index of the watched keys and key ranges (spans), each with its subscribers."""
 
     __slots__ = ("_keys", "_ranges", "_root")
 
@@ -60,7 +61,7 @@ class Spans:
         self._root: Span | None = None
 
     def add(self, start: bytes, end: bytes, follower: object) -> Span:
-        """Adds a follower, and returns its span."""
+        """Adds a subscriber to the span from ``start`` to ``end``, and returns that span."""
         is_key = end == start + b"\x00"
         span = self._keys.get(start) if is_key else self._ranges.get((start, end))
         if span is None:
@@ -74,7 +75,7 @@ class Spans:
         return span
 
     def remove(self, span: Span, follower: object) -> None:
-        """Removes a follower from its span."""
+        """Removes a subscriber from its span, and drops the span if it has no subscriber left."""
         del span.followers[follower]
         if span.followers:
             return
@@ -85,7 +86,7 @@ class Spans:
             self._root = _without(self._root, span)
 
     def containing(self, key: bytes) -> list[Span]:
-        """The spans that contain a key."""
+        """Returns the spans that contain ``key``."""
         span = self._keys.get(key)
         found = [] if span is None else [span]
         _find(self._root, key, found)

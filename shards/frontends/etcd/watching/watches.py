@@ -1,4 +1,4 @@
-"""etcd's service Watch: many watches on one stream."""
+"""Implements etcd's Watch service, which multiplexes many watches on one stream."""
 
 from __future__ import annotations
 
@@ -19,15 +19,16 @@ from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.methods import Exchange
 
 WATCHES_MAX: Final = 100_000
-"""The watches of one stream."""
+"""The maximum number of watches on one stream."""
 REQUESTS_MAX: Final = 1000
 REQUESTS_BYTES_MAX: Final = 256 << 10
-"""A stream reads so much ahead. The requests that came together share one read of the present revision."""
+"""The limits on the number and size of requests that a stream reads ahead. Requests that arrive together
+share one read of the current revision."""
 PROGRESS_WAIT_S: Final = 1.0
-"""A request for progress waits so long for the feed to reach the present revision."""
+"""The seconds that a progress request waits for the feed to reach the current revision."""
 _REQUEST_STEPS: Final = 5
 _NO_WATCH: Final = -1
-"""The id in answers that concern no watch, or all."""
+"""The watch id in a response that is for no watch, or for all watches of the stream."""
 _NO_PUT: Final = 0
 _NO_DELETE: Final = 1
 _DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -35,13 +36,13 @@ _EMPTY: Final = "mvcc: watcher range is empty"
 
 
 class _Watch(Follower):
-    """One watch."""
+    """One watch of an etcd client."""
 
     __slots__ = ("_is_divided", "_oldest", "_stream", "_wanted", "had_events", "key_bytes", "number")
 
     def __init__(self, stream: _Stream, number: int, request: Message, start: int, oldest: int) -> None:
-        """Events of ``oldest``, the revision to which the history was compacted, have no previous entries, as
-        in etcd."""
+        """``start`` is the first revision to send, and ``oldest`` is the revision to which the history was
+        compacted. As in etcd, the events of ``oldest`` have no previous entries."""
         key = request.key or b"\x00"
         super().__init__(key, end_of(key, request.range_end), start, wants_previous=request.prev_kv)
         self._stream: Final = stream
@@ -52,10 +53,11 @@ class _Watch(Follower):
         self._oldest: Final = oldest
         self._is_divided: Final[bool] = request.fragment
         self.had_events = False
-        """Whether it has had events since the last round of progress notices."""
+        """Whether the watch has had events since the last periodic progress notification."""
 
     def take(self, batch: Batch) -> bool:
-        """Sends the events that the watch wants."""
+        """Sends or queues the events of ``batch`` that the watch wants. Returns False if the stream is closed
+        or its backlog is full."""
         stream, wanted = self._stream, self._wanted
         if stream.is_closed:
             return False
@@ -103,7 +105,8 @@ class _Stream:
         self._receiving: Final = trio.lowlevel.ParkingLot()
 
     async def run(self) -> None:
-        """Receives the client's requests. Its watches go on when it has sent all."""
+        """Receives the client's requests. Keeps running after the client has half-closed the stream, so that
+        its watches continue."""
         while (data := await self._exchange.receive()) is not None:
             self._requests.append(decode("WatchRequest", data))
             self._requests_bytes += len(data)
@@ -124,7 +127,7 @@ class _Stream:
         self._feed.usage.remove_watch(watch.key_bytes)
 
     async def close(self) -> None:
-        """Ends all watches. The nursery must have ended."""
+        """Ends all watches. Call it only after the nursery has exited."""
         self.backlog.close()
         with trio.CancelScope(shield=True):
             for watch in list(self._watches.values()):
@@ -134,7 +137,7 @@ class _Stream:
     # --- Requests -------------------------------------------------------------------------------------
 
     async def _answer(self) -> None:
-        """Answers the requests that have come, in order."""
+        """Answers the queued requests, in order."""
         while self._requests:
             requests, self._requests, self._requests_bytes = self._requests, [], 0
             self._receiving.unpark()
@@ -153,14 +156,15 @@ class _Stream:
         self._is_answering = False
 
     async def _present(self) -> State | Failure:
-        """The present state, or why the caller may not read it."""
+        """Returns the key space's current state, or the Failure that says why the caller may not read it."""
         try:
             return await self._feed.state(self._space)
         except Failure as failure:
             return failure
 
     def _create(self, request: Message, present: State | Failure) -> None:
-        """Begins a watch. Everything that was committed when its request came is before it."""
+        """Creates a watch. Unless it names a start revision, it starts after everything that was committed
+        when its request arrived."""
         if isinstance(present, Failure):
             self._refuse(0, present.text)
             return
@@ -198,7 +202,7 @@ class _Stream:
                 self._nursery.start_soon(self._notify)
 
     def _objection(self, request: Message) -> str:
-        """Why a watch cannot be created on this stream; empty if it can."""
+        """Returns why the requested watch cannot be created on this stream, or an empty string if it can."""
         if request.start_revision < 0:
             return Refusal.COMPACTED
         if request.range_end not in (b"", b"\x00") and request.range_end <= (request.key or b"\x00"):
@@ -219,8 +223,9 @@ class _Stream:
     # --- Progress -------------------------------------------------------------------------------------
 
     async def _progress(self, present: int) -> None:
-        """Tells up to which revision all watches of the stream have everything. Clients trust that, and ask
-        again while some watch is behind."""
+        """Answers a progress request with the revision up to which all watches of the stream have had all
+        events. Clients trust that revision, so nothing is sent while any watch is behind; the client then
+        asks again."""
         feed = self._feed
         await feed.slices.spend(len(self._watches) // 10)
         with trio.move_on_after(PROGRESS_WAIT_S):
@@ -229,7 +234,8 @@ class _Stream:
             self.backlog.tell(feed.revision, watch_id=_NO_WATCH)
 
     async def _notify(self) -> None:
-        """Tells the revision now and then to the watches that have asked for it, unless they got events."""
+        """Periodically sends the current revision to each watch that asked for progress notifications and has
+        had no events since the last period."""
         feed = self._feed
         while True:
             await trio.sleep(self._progress_s)
@@ -243,7 +249,7 @@ class _Stream:
     # --- Slow clients ---------------------------------------------------------------------------------
 
     def defer(self, watch: _Watch) -> None:
-        """Resumes a watch when the client has read the present backlog."""
+        """Pauses a watch until the client has read the responses that are now in the backlog."""
         self._deferred[watch] = None
         if not self._is_resuming:
             self._is_resuming = True

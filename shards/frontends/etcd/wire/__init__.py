@@ -1,1 +1,2 @@
-"""etcd's messages and refusals, as Protocol Buffers and as JSON, and what a request may cost."""
+"""Encodes and decodes etcd's messages and errors, as Protocol Buffers and as JSON, and limits what a request
+may cost."""

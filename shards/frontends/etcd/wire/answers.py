@@ -22,14 +22,15 @@ from quorate.shards.frontends.etcd.wire.varints import varint
 
 SLICE_ENTRIES: Final = 2000
 SLICE_BYTES: Final = 2 << 20
-"""A slice ends at the first of these limits."""
+"""A slice of work ends, and other tasks run, after ``SLICE_ENTRIES`` entries or ``SLICE_BYTES`` bytes,
+whichever comes first."""
 _SORTED_BY: Final = {
     1: attrgetter("version"),
     2: attrgetter("create_revision"),
     3: attrgetter("mod_revision"),
     4: attrgetter("value"),
 }
-# The tags of fields, which hold bytes or a number.
+# Protobuf tags by field number, first for length-delimited fields and then for varint fields.
 _FIRST: Final = b"\x0a"
 _SECOND: Final = b"\x12"
 _THIRD: Final = b"\x1a"
@@ -51,15 +52,16 @@ def _number(tag: bytes, number: int) -> bytes:
 
 
 class Answer:
-    """Encodes one answer."""
+    """Encodes one etcd response in slices, letting other tasks run in between."""
 
     __slots__ = ("_bytes", "_entries", "_final", "_revision")
 
     def __init__(self) -> None:
         self._entries = self._bytes = 0
-        """The work of the present slice."""
+        """The entries and bytes processed since other tasks last got to run."""
         self._revision = self._final = 0
-        """Of a transaction: the revision that the next step sees, and the one after all steps."""
+        """While a transaction is encoded: the revision that its next step sees, and the revision after all
+        its steps."""
 
     async def _worked(self, entries: int, size: int = 0) -> None:
         self._entries += entries
@@ -69,8 +71,8 @@ class Answer:
             await trio.lowlevel.checkpoint()
 
     async def joined(self, parts: Parts) -> bytes:
-        """Returns the message, and empties the list."""
-        whole = BytesIO()  # It gives its bytes away without a copy.
+        """Concatenates ``parts`` into the complete message, and empties the list."""
+        whole = BytesIO()  # Its ``getvalue`` returns the bytes without copying them.
         parts.reverse()
         while parts:
             await self._worked(0, whole.write(parts.pop()))
@@ -86,7 +88,8 @@ class Answer:
         return parts
 
     async def _sorted(self, request: Message, entries: Sequence[EtcdEntry], most: int) -> Sequence[EtcdEntry]:
-        """The first entries in the order of a request. Equal ones stay in the order of their keys."""
+        """Returns the first ``most`` entries in the sort order of ``request``. Entries that compare equal
+        stay in key order."""
         by, reverse = _SORTED_BY.get(request.sort_target), request.sort_order == DESCENDING
         if by is None:
             return entries[:most]
@@ -102,7 +105,7 @@ class Answer:
         return found
 
     async def range(self, header: bytes, request: Message, page: EtcdPage) -> Parts:
-        """A ``RangeResponse``."""
+        """Encodes a ``RangeResponse``."""
         entries: Sequence[EtcdEntry] = page.entries
         more = bool(page.after)
         if is_sorted(request):
@@ -114,18 +117,18 @@ class Answer:
         return [*_field(_FIRST, [header]), *listed, numbers]
 
     async def put(self, header: bytes, previous: EtcdEntry | None) -> Parts:
-        """A ``PutResponse``."""
+        """Encodes a ``PutResponse``."""
         return _field(_FIRST, [header]) + await self._listed(_SECOND, [] if previous is None else [previous])
 
     async def delete(self, header: bytes, deleted: EtcdDeleted) -> Parts:
-        """A ``DeleteRangeResponse``."""
+        """Encodes a ``DeleteRangeResponse``."""
         listed = await self._listed(_THIRD, deleted.entries)
         return [*_field(_FIRST, [header]), _number(_SECOND_NUMBER, deleted.deleted), *listed]
 
     async def transaction(
         self, header: bytes, revision: int, request: Message, outcome: EtcdOutcome
     ) -> Parts:
-        """A ``TxnResponse``. ``revision``: the one after the transaction."""
+        """Encodes a ``TxnResponse``. ``revision`` is the key space's revision after the transaction."""
         self._revision, self._final = revision - has_changed(outcome), revision
         return await self._steps(header, request, outcome)
 
@@ -138,8 +141,9 @@ class Answer:
         return parts
 
     async def _step(self, operation: Message, result: Any) -> Parts:
-        """A ``ResponseOp``. As in etcd, its header has the revision before the transaction until a step
-        changes something, and nothing else."""
+        """Encodes the ``ResponseOp`` for one step of a transaction. As in etcd, its header has only a
+        revision: that before the transaction until some step changes something, and the final revision from
+        then on."""
         if isinstance(result, EtcdOutcome):
             return _field(_FOURTH, await self._steps(b"", operation.request_txn, result))
         if has_changed(result):

@@ -1,4 +1,4 @@
-"""Reads etcd's messages from JSON, as etcd's own gateway does: numbers may be texts, bytes are base64, and
+"""Reads etcd's messages from JSON, as etcd's own gateway does: numbers may be strings, bytes are base64, and
 members of enumerations may have names. The work is linear, and done in slices."""
 
 from __future__ import annotations
@@ -17,38 +17,41 @@ from quorate.shards.frontends.grpc.wire.connection import BODY_BYTES_MAX, MESSAG
 from quorate.shards.frontends.grpc.wire.status import Status
 
 SLICE_BYTES: Final = 16 * 1024
-"""A step searches so much for the end of an object."""
+"""The maximum number of bytes that one parsing step scans for the end of an object."""
 SLICE_PARTS: Final = 500
-"""Or it converts so many messages and members of lists."""
+"""The maximum number of nested messages and list items that one parsing step converts."""
 _DIGITS_MAX: Final = 32
 _NO_SPACE: Final = re.compile(rb"\S")
 _OUTSIDE: Final = re.compile(rb'["{}\[\],]')
 _INSIDE: Final = re.compile(rb'["\\]')
-"""The characters that matter outside of strings, and within them."""
+"""The characters that the scanner must stop at: ``_OUTSIDE`` outside JSON strings, and ``_INSIDE`` within
+them."""
 
 
 class JsonReader:
-    """Reads objects of JSON that follow one another, from pieces of any size."""
+    """Incrementally parses a sequence of JSON objects into protobuf messages, from chunks of any size."""
 
     def __init__(self) -> None:
         self.unread: Final = bytearray()
-        """Received bytes, from the beginning of the next object. The owner adds to it."""
+        """The received bytes, starting with the next object. The user of the reader appends new data to
+        it."""
         self._at = 0
-        """How much of it was searched."""
+        """How many bytes of ``unread`` have been scanned for the end of the object."""
         self._depth = 0
         self._is_in_text = False
         self._parts = 0
         self._message: Message = None
         self._filling: Iterator[bool] | None = None
-        """Fills ``_message``, once the object is whole."""
+        """The generator that fills ``_message`` step by step; None until a whole object has been received."""
 
     @property
     def has_work(self) -> bool:
-        """Whether :meth:`step` can go on without further data."""
+        """Whether :meth:`step` can make progress without more data."""
         return self._filling is not None or self._at < len(self.unread)
 
     def step(self, kind: str) -> bytes | None:
-        """Does a slice of work. Returns the next message, encoded, if that completes it. Raises Failure."""
+        """Does a bounded amount of parsing. Returns the next message, encoded, once it is complete, and
+        otherwise None. Raises Failure."""
         try:
             if self._filling is None:
                 if not self._search(kind):
@@ -65,12 +68,13 @@ class JsonReader:
             raise _wrong(f"the request is no JSON: {error}") from None
 
     def end(self) -> None:
-        """No more data comes. Raises Failure if an object is not complete."""
+        """Marks the end of the input. Raises Failure if the last object is incomplete."""
         if self.unread:
             raise _wrong("the request is no JSON: it ends within an object")
 
     def _search(self, kind: str) -> bool:
-        """Searches for the end of the object, and counts its parts. Returns whether it has found it."""
+        """Scans further for the end of the current object, and counts its parts. Returns whether it has found
+        the end."""
         unread, at = self.unread, self._at
         if not at:
             first = _NO_SPACE.search(unread, 0, SLICE_BYTES)
@@ -123,20 +127,24 @@ def _wrong(text: str) -> Failure:
 
 
 def _integer(digits: str) -> object:
-    """Python takes quadratic time for a long integer, and no field has one."""
+    """Parses a JSON integer. A very long integer becomes infinity, because Python would take quadratic time
+    to parse it and no field could hold it."""
     if len(digits) > _DIGITS_MAX:
         return float("inf")
     return int(digits)
 
 
 _DECODER: Final = json.JSONDecoder(parse_int=_integer, parse_float=str.encode)
-"""Numbers with a point or an exponent stay unconverted, as bytes: a float would round them."""
+"""A JSON decoder that leaves numbers with a decimal point or an exponent unconverted, as bytes, because a
+float would round them."""
 
 
 def _fill(message: Message, kind: str, given: Any, depth: int) -> Iterator[bool]:
-    """Sets the fields that JSON describes, and yields after each part. Unknown fields are skipped.
+    """Sets the fields of ``message`` from a parsed JSON object, and yields after each nested message or list
+    item. Unknown fields are skipped.
 
-    The parser of ``protobuf`` would drop what is no base64, and unknown names of numbers, in silence."""
+    The JSON parser of ``protobuf`` is not used, because it silently drops invalid base64 and unknown enum
+    names."""
     if depth > DEPTH_MAX:
         raise _wrong(f"messages are nested more than {DEPTH_MAX} deep")
     if not isinstance(given, dict):
@@ -170,7 +178,7 @@ def _fill_list(members: Any, field: Field, given: Any, depth: int) -> Iterator[b
 
 
 def _camel(name: str) -> str:
-    """The other name that a field may have: ``rangeEnd``."""
+    """Returns a field's camelCase name, such as ``rangeEnd``, which JSON requests may use instead."""
     first, *others = name.split("_")
     return first + "".join([other.capitalize() for other in others])
 
@@ -187,7 +195,7 @@ def _read(field: Field, value: Any) -> Any:
     elif field.kind == "bytes":
         if isinstance(value, str):
             try:
-                # Like etcd, it takes both alphabets, skips line breaks, and needs no padding.
+                # Like etcd, accept both base64 alphabets, skip line breaks, and do not require padding.
                 text = value.replace("\n", "").replace("\r", "")
                 return b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
             except ValueError:
@@ -206,7 +214,8 @@ def _read(field: Field, value: Any) -> Any:
 
 
 def _whole(value: Any) -> int | None:
-    """The number of 64 bits that a value stands for, such as ``10``, ``"10.0"`` or ``"1e1"``."""
+    """Returns the 64-bit integer that a value such as ``10``, ``"10.0"`` or ``"1e1"`` stands for, or None if
+    it is no such integer."""
     if not isinstance(value, (int, str)) or len(str(value)) > _DIGITS_MAX:
         return None
     try:

@@ -1,7 +1,7 @@
-"""Writes etcd's messages as JSON, as etcd's own gateway does: numbers of 64 bits are texts, bytes are base64,
+"""Writes etcd's messages as JSON, as etcd's own gateway does: 64-bit numbers are strings, bytes are base64,
 and members of enumerations have names. Fields without a value are left out.
 
-It reads the encoded message itself, since ``protobuf`` cannot convert one in slices."""
+This module parses the encoded message by hand, since ``protobuf`` cannot convert a message incrementally."""
 
 from __future__ import annotations
 
@@ -14,14 +14,15 @@ from quorate.shards.frontends.etcd.wire.varints import read_varint
 
 SLICE_FIELDS: Final = 2000
 SLICE_BYTES: Final = 256 * 1024
-"""A slice ends after so many fields, or so much of the message."""
+"""One slice of JSON output ends after ``SLICE_FIELDS`` fields or ``SLICE_BYTES`` bytes of the encoded
+message."""
 _BY_NUMBER: Final[dict[str, dict[int, Field]]] = {
     kind: {field.number: field for field in fields} for kind, fields in FIELDS.items()
 }
 
 
 class _Level:
-    """A message that is being written."""
+    """The writer's state for one nesting level: a message that is being written as JSON."""
 
     __slots__ = ("end", "fields", "is_in_list", "last")
 
@@ -33,7 +34,8 @@ class _Level:
         self.is_in_list = False
 
     def before(self, field: Field) -> bytes:
-        """The bytes that precede a value of the field."""
+        """Returns the JSON that must precede a value of ``field`` (separators, the field's name, brackets),
+        and records the field as written."""
         if self.is_in_list and field.number == self.last:
             return b","
         gap = "]," if self.is_in_list else "," if self.last else ""
@@ -43,7 +45,8 @@ class _Level:
 
 
 class JsonWriter:
-    """Writes one message of the node. The members of each list in it must follow one another."""
+    """Converts one encoded response to JSON, a slice at a time. The items of each repeated field must be
+    adjacent in the encoding."""
 
     __slots__ = ("_at", "_data", "_levels")
 
@@ -58,7 +61,7 @@ class JsonWriter:
         return not self._levels
 
     def next(self) -> bytes:
-        """Returns the next slice."""
+        """Returns the next slice of the JSON text."""
         data, at, levels = self._data, self._at, self._levels
         out = [b"" if at else b"{"]
         left, last = SLICE_FIELDS, at + SLICE_BYTES
@@ -72,7 +75,7 @@ class JsonWriter:
                 break
             left -= 1
             tag, at = read_varint(data, at)
-            value, at = read_varint(data, at)  # A number, or a length: etcd's messages have nothing else.
+            value, at = read_varint(data, at)  # A value or a length: etcd uses no other wire types.
             end = at + value if tag & 7 == 2 else at
             field = level.fields.get(tag >> 3)
             if field is not None and field.kind in _BY_NUMBER:
@@ -87,7 +90,7 @@ class JsonWriter:
 
 
 def _plain(kind: str, number: int, data: bytes) -> bytes:
-    """The value of a field that is no message."""
+    """Returns the JSON for the value of a scalar or enum field."""
     if kind == "bytes":
         return b'"' + b2a_base64(data, newline=False) + b'"'
     if kind == "int":

@@ -1,4 +1,4 @@
-"""The messages of etcd's interface, version 3, for Google's ``protobuf``.
+"""Defines the messages of the etcd v3 API, and builds their classes with Google's ``protobuf``.
 
 Names and numbers are those of etcd's ``rpc.proto``, ``kv.proto``, ``v3lock.proto`` and ``v3election.proto``,
 and of gRPC's ``health.proto``. Unknown fields are skipped, as the format demands, so newer clients are
@@ -19,7 +19,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 Message = Any
 """A decoded message, whose attributes are its fields."""
 Fields = dict[str, Any]
-"""A message to encode: its fields by name. Those that are missing or None are not sent."""
+"""A message to encode: its fields by name. Fields that are missing or None are not sent."""
 
 _TEXT: Final = """
 ResponseHeader: cluster_id uint 1, member_id uint 2, revision int 3, raft_term uint 4
@@ -117,7 +117,7 @@ ENUMERATIONS: Final = {
     "AlarmAction": ("GET", "ACTIVATE", "DEACTIVATE"),
     "AlarmType": ("NONE", "NOSPACE", "CORRUPT"),
 }
-"""The names of numbers, from 0."""
+"""The value names of each enum, in the order of their numbers, starting at 0."""
 _SCALARS: Final = {
     "int": "TYPE_INT64",
     "uint": "TYPE_UINT64",
@@ -127,7 +127,8 @@ _SCALARS: Final = {
     "text": "TYPE_STRING",
 }
 _ENCODED: Final = ("ResponseHeader", "KeyValue", "Event", "LeaseStatus")
-"""Messages that :func:`encode` takes as bytes: each is encoded once, for many answers."""
+"""The message types that :func:`encode` takes as already encoded bytes, so that they can be encoded once and
+reused in many responses."""
 
 
 class Field(NamedTuple):
@@ -135,7 +136,7 @@ class Field(NamedTuple):
 
     name: str
     kind: str
-    """The name of its type."""
+    """The name of the field's type."""
     number: int
     is_list: bool
 
@@ -148,7 +149,7 @@ def _read_fields(text: str) -> list[Field]:
 FIELDS: Final = {
     line.partition(":")[0]: _read_fields(line.partition(":")[2]) for line in _TEXT.splitlines() if line
 }
-"""By message."""
+"""The fields of each message, by the message's name."""
 
 
 def _describe(message: Any, field: Field, encoded: tuple[str, ...]) -> None:
@@ -156,7 +157,7 @@ def _describe(message: Any, field: Field, encoded: tuple[str, ...]) -> None:
     more: Fields = {}
     if field.kind in encoded:
         more = {"type": "TYPE_BYTES"}
-        if not field.is_list:  # So an empty one is sent, too.
+        if not field.is_list:  # With explicit presence, even an empty message is sent.
             more["oneof_index"] = len(message.oneof_decl)
             message.oneof_decl.add(name=f"_{field.name}")
     elif field.kind in ENUMERATIONS:
@@ -169,7 +170,9 @@ def _describe(message: Any, field: Field, encoded: tuple[str, ...]) -> None:
 
 
 def _classes(encoded: tuple[str, ...]) -> dict[str, Any]:
-    """The classes of all messages, in a pool of their own: a program may have etcd's in the usual one."""
+    """Builds the protobuf classes of all messages, by name. They get their own descriptor pool, because the
+    program may already have etcd's messages in the default pool. Fields whose type is in ``encoded`` are
+    declared as bytes."""
     file = descriptor_pb2.FileDescriptorProto(name="etcd.proto", syntax="proto3")
     for kind, names in ENUMERATIONS.items():
         values = [{"name": name, "number": number} for number, name in enumerate(names)]
@@ -184,12 +187,13 @@ def _classes(encoded: tuple[str, ...]) -> dict[str, Any]:
 
 
 CLASSES: Final = _classes(())
-"""By message."""
+"""The protobuf class of each message, by the message's name."""
 _WRITTEN: Final = _classes(_ENCODED)
 
 
 def encode(kind: str, fields: Fields) -> bytes:
-    """Encodes a message. Headers, entries and events in it are encoded already."""
+    """Encodes a message of type ``kind``. Any headers, entries and events in ``fields`` must already be
+    encoded as bytes."""
     data: bytes = _WRITTEN[kind](**fields).SerializeToString()
     return data
 

@@ -1,4 +1,4 @@
-"""etcd's refusals: clients compare both their codes and their texts."""
+"""etcd's errors. Their status codes and texts must match etcd's exactly, because clients compare both."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ TOO_MANY_REQUESTS: Final = "etcdserver: too many requests"
 STOPPED: Final = "etcdserver: server stopped"
 NO_SPACE: Final = "etcdserver: mvcc: database space exceeded"
 CAUSE: Final = b"quorate-cause"
-"""The trailer that says what etcd's text must not."""
+"""The gRPC trailer that carries the detailed cause of an error, since etcd's error text must stay
+unchanged."""
 
 _CODES: Final = {
     Refusal.COMPACTED: Status.OUT_OF_RANGE,
@@ -50,21 +51,22 @@ _CODES: Final = {
     TIMED_OUT: Status.UNAVAILABLE,
     CORRUPT_TEXT: Status.DATA_LOSS,
 }
-"""The status of each refusal that is not INVALID_ARGUMENT."""
+"""The gRPC status for each error text. Texts that are not listed get INVALID_ARGUMENT."""
 
 
 def refusal(text: str) -> Failure:
-    """The failure with one of etcd's texts."""
+    """Returns the failure for one of etcd's error texts, with the status code that etcd uses for it."""
     return Failure(_CODES.get(text, Status.INVALID_ARGUMENT), text)
 
 
 def with_cause(failure: Failure, cause: str) -> Failure:
-    """The same failure, with its cause in a trailer."""
+    """Returns a copy of ``failure`` with ``cause`` in a trailer."""
     return Failure(failure.code, failure.text, [(CAUSE, cause.encode())])
 
 
 def elsewhere(what: str, command: str) -> Failure:
-    """Refuses what only Quorate's own commands can do."""
+    """Returns the failure for an operation that the etcd API does not serve. Its text names the ``quorate``
+    command to use instead."""
     return Failure(Status.UNIMPLEMENTED, f"etcdserver: {what} is not served here: use `quorate {command}`")
 
 

@@ -1,4 +1,5 @@
-"""etcd's requests about keys as steps of a transaction, and entries as etcd's answers have them."""
+"""Converts etcd's key-value requests to the steps of a transaction, and encodes entries for etcd's
+responses."""
 
 from __future__ import annotations
 
@@ -54,8 +55,8 @@ def encode_entry(entry: EtcdEntry) -> bytes:
 def encode_entries(
     tag: bytes, entries: Sequence[EtcdEntry], bytes_max: int, *, values: bool
 ) -> tuple[bytes, int]:
-    """Encodes the first entries as a repeated field, until they have ``bytes_max``. Also returns their
-    number."""
+    """Encodes entries from the start of ``entries`` as a repeated field, stopping once the output reaches
+    ``bytes_max``. Returns the bytes and the number of entries encoded."""
     parts: list[bytes] = []
     size = count = 0
     for entry in entries:
@@ -71,7 +72,7 @@ def encode_entries(
 
 
 def put_of(request: Message) -> EtcdPut:
-    """The step for a ``PutRequest``."""
+    """Converts a ``PutRequest`` to a transaction step."""
     flags = (
         request.prev_kv * EtcdFlag.PREVIOUS
         | request.ignore_value * EtcdFlag.KEEP_VALUE
@@ -81,30 +82,32 @@ def put_of(request: Message) -> EtcdPut:
 
 
 def delete_of(request: Message) -> EtcdDelete:
-    """The step for a ``DeleteRangeRequest``."""
+    """Converts a ``DeleteRangeRequest`` to a transaction step."""
     return EtcdDelete(request.key, request.range_end, request.prev_kv * EtcdFlag.PREVIOUS)
 
 
 def is_sorted(request: Message) -> bool:
-    """Whether a ``RangeRequest`` wants another order than that of the keys, so that all entries are needed
+    """Whether a ``RangeRequest`` sorts by something other than the key, so that all entries must be read
     before the first can be sent."""
     return bool(request.sort_target != _BY_KEY)
 
 
 def range_of(request: Message) -> EtcdRange:
-    """The step for a ``RangeRequest``, but for an order other than that of the keys. Raises Failure."""
+    """Converts a ``RangeRequest`` to a step that reads in key order. Any other sort order must be applied
+    afterwards. Raises Failure."""
     if not _is_named("SortOrder", request.sort_order) or not _is_named("SortTarget", request.sort_target):
         raise refusal(BAD_SORT)
     flags = request.keys_only * EtcdFlag.KEYS_ONLY | request.count_only * EtcdFlag.COUNT_ONLY
     if request.keys_only and request.sort_target == EtcdTarget.VALUE + 1:
-        flags &= ~EtcdFlag.KEYS_ONLY  # Their values are needed for their order.
+        flags &= ~EtcdFlag.KEYS_ONLY  # Sorting by value needs the values.
     if request.max_mod_revision < 0 or request.max_create_revision < 0:
         flags |= EtcdFlag.COUNT_ONLY  # No entry passes such a filter.
     if not is_sorted(request) and request.sort_order == DESCENDING:
         flags |= EtcdFlag.REVERSE
     limit = min(max(0, request.limit), _LIMIT_MAX - 1)
     if is_sorted(request):
-        # Without an order, etcd only sorts the first entries by key, and one more.
+        # If a request has a sort target but no sort order, etcd sorts only the first ``limit + 1`` entries in
+        # key order.
         is_filtered = any(getattr(request, name) for name in _FILTERS)
         limit = 0 if request.sort_order or is_filtered else limit and limit + 1
     return EtcdRange(
@@ -121,8 +124,9 @@ def range_of(request: Message) -> EtcdRange:
 
 
 def read_of(request: Message, negative: int = 0) -> Any:
-    """The step for a ``RangeRequest``: a ``SortedRange`` if its order needs more than its answer has, else an
-    ``EtcdRange``. ``negative`` replaces a revision below 0. Raises Failure."""
+    """Converts a ``RangeRequest`` to a transaction step. Returns a ``SortedRange`` if sorting needs more data
+    than the response will contain, and otherwise an ``EtcdRange``. ``negative`` replaces a revision below 0.
+    Raises Failure."""
     asked = range_of(request)
     if request.revision < 0:
         asked = asked._replace(revision=negative)
@@ -143,7 +147,7 @@ def _number(given: int) -> int:
 
 
 def check_of(request: Message) -> EtcdCheck:
-    """The check for a ``Compare``. Raises Failure."""
+    """Converts a ``Compare`` message to a transaction's check. Raises Failure."""
     target = request.target
     if not _is_named("CompareTarget", target) or not _is_named("CompareResult", request.result):
         raise refusal(f"etcdserver: no compare has the target {target} and the result {request.result}")
@@ -152,8 +156,8 @@ def check_of(request: Message) -> EtcdCheck:
 
 
 def count_steps(request: Message, width_max: int, left: int = LARGE_STEPS_MAX) -> int:
-    """Counts the checks and steps of a ``TxnRequest``, before anything is made of them. Returns how many are
-    left of ``left``. Raises Failure if they are too many, or if a list is longer than ``width_max``."""
+    """Counts the comparisons and operations of a ``TxnRequest`` before they are converted. Returns ``left``
+    minus their number. Raises Failure if that is negative, or if a list is longer than ``width_max``."""
     sizes = (len(request.compare), len(request.success), len(request.failure))
     left -= sum(sizes)
     if left < 0 or max(sizes) > width_max:
@@ -166,7 +170,8 @@ def count_steps(request: Message, width_max: int, left: int = LARGE_STEPS_MAX) -
 
 
 def is_serializable(request: Message) -> bool:
-    """Whether a ``TxnRequest`` has steps, all of which are ranges that need no leader."""
+    """Whether a ``TxnRequest`` has at least one step, and all its steps are serializable range reads, which
+    need no leader."""
     operations = [*request.success, *request.failure]
     return bool(operations) and all(operation.request_range.serializable for operation in operations)
 
@@ -184,15 +189,16 @@ def has_negative_revision(request: Message) -> bool:
 
 
 def is_compacted(revision: int, oldest: int) -> bool:
-    """Whether etcd refuses a negative revision in a transaction. It compares the revision with that of the
-    last compaction, which is -1 before the first one. A range alone reads the present instead."""
+    """Whether etcd refuses this negative revision as compacted when it is inside a transaction. etcd compares
+    it with the revision of the last compaction, which is -1 before the first. Outside a transaction, such a
+    range reads the current revision instead."""
     return revision < (0 if oldest else -1)
 
 
 def transaction_of(request: Message, oldest: int = 0) -> EtcdTransaction:
-    """The transaction for a ``TxnRequest``. ``oldest`` is the revision of the last compaction. A range that
-    :func:`is_compacted` asks for the highest revision, so that the cluster refuses the whole transaction if
-    that step is to run. Raises Failure."""
+    """Converts a ``TxnRequest`` to a transaction. ``oldest`` is the revision of the last compaction. A range
+    whose revision :func:`is_compacted` rejects gets the highest possible revision instead, so that the
+    cluster refuses the whole transaction if that step is to run. Raises Failure."""
     return EtcdTransaction(
         tuple(map(check_of, request.compare)),
         tuple([_step_of(one, oldest) for one in request.success]),
@@ -210,4 +216,4 @@ def _step_of(operation: Message, oldest: int) -> Any:
         return delete_of(operation.request_delete_range)
     if operation.HasField("request_txn"):
         return transaction_of(operation.request_txn, oldest)
-    raise refusal(Refusal.KEY_NOT_FOUND)  # As etcd says about an operation that is none.
+    raise refusal(Refusal.KEY_NOT_FOUND)  # This is etcd's error for an empty operation.

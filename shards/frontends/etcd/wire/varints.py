@@ -1,5 +1,5 @@
-"""The numbers of Protocol Buffers, for the few messages that are so frequent that they are read and written
-by hand."""
+"""Encodes and decodes protobuf varints, for the few messages that are so frequent that they are parsed and
+encoded by hand."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from quorate.shards.frontends.grpc.calls import Malformed
 
 
 def varint(number: int) -> bytes:
-    """Encodes a number. Negative ones take ten bytes."""
+    """Encodes an integer as a protobuf varint. A negative number takes ten bytes."""
     if 0 <= number < 0x80:
         return bytes((number,))
     number &= 0xFFFFFFFFFFFFFFFF
@@ -20,7 +20,7 @@ def varint(number: int) -> bytes:
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    """Reads a number, and returns it with the place behind it."""
+    """Decodes the varint that starts at ``at``. Returns its value and the offset just after it."""
     number = shift = 0
     while True:
         if at >= len(data) or shift > 63:

@@ -11,43 +11,46 @@ from quorate.shards.frontends.grpc.calls import Failure, Malformed
 from quorate.shards.frontends.grpc.wire.status import Status
 
 PARTS_MAX: Final = 65_536
-"""The most fields and members of lists in a request, with all that it contains."""
+"""The maximum total number of fields and list items in a request, including those of nested messages."""
 DEPTH_MAX: Final = 100
 ANY: Final = 1 << 32
-"""Stands for any number of entries."""
+"""The entry count that stands for a response of unbounded size."""
 _ANSWERED: Final[dict[str, int]] = {"LeaseLeasesRequest": ANY, "LeaderRequest": 1}
-"""The entries in the answers to requests whose fields do not matter."""
+"""The maximum number of entries in the response, for request types where it does not depend on the request's
+fields."""
 _INNER: Final[dict[str, dict[int, str]]] = {
     kind: {field.number: field.kind for field in fields if field.kind in FIELDS or field.is_list}
     for kind, fields in FIELDS.items()
 }
-"""By message and number: the types of the fields that have parts."""
+"""The type of each field that is a nested message or a list, by message name and field number."""
 
 
 def too_many_parts(kind: str) -> Failure:
-    """etcd's refusal of such a request."""
+    """Returns etcd's error for a request of type ``kind`` that has too many fields and list items."""
     text = Refusal.TOO_MANY_STEPS if kind == "TxnRequest" else Refusal.TOO_LARGE
     return Failure(Status.INVALID_ARGUMENT, text)
 
 
 def check_parts(path: bytes, message: bytes) -> None:
-    """Raises Failure if the request to a method has too many parts. May raise Malformed."""
+    """Raises Failure if a request to the method at ``path`` has too many fields and list items. May raise
+    Malformed."""
     if len(message) > PARTS_MAX:
         Weight(path, message)
 
 
 class Weight:
-    """The cost of one request."""
+    """The estimated cost of one request, found by scanning its encoded form."""
 
     __slots__ = ("_kind", "_parts", "entries", "is_local")
 
     def __init__(self, path: bytes, message: bytes) -> None:
-        """``path`` names the method. Raises Failure if the message has too many parts, and Malformed."""
+        """Scans ``message``, a request to the method at ``path``. Raises Failure if it has too many fields
+        and list items, and Malformed if it cannot be parsed."""
         kind = path.rpartition(b"/")[2].decode("latin-1") + "Request"
         self._kind: Final = kind
         self._parts = 0
         self.entries = _ANSWERED.get(kind, 0)
-        """The most entries that the answer can have."""
+        """An upper bound on the number of entries in the response."""
         self.is_local = False
         """Whether the request is a range that needs no leader."""
         if kind in _INNER:  # Other methods take only a few plain fields.
@@ -57,7 +60,7 @@ class Weight:
         if depth > DEPTH_MAX:
             raise Malformed(f"messages are nested more than {DEPTH_MAX} deep")
         inner = _INNER[kind]
-        given = 0  # A bit for each of the first fields that is not empty.
+        given = 0  # Bit N is set if field N (below 16) has a nonzero value or length.
         third = 0  # The value of field 3.
         while at < end:
             self._parts += 1

@@ -1,7 +1,7 @@
 """gRPC without input or output: HTTP/2 as far as a gRPC server needs it. Only nodes that serve gRPC load it.
 
 - ``connection.py``: the server's end of a connection
-- ``headers.py``: header blocks (HPACK); ``requests.py``: what those of a request say
+- ``headers.py``: header blocks (HPACK); ``requests.py``: parses a request's headers
 - ``compression.py``: inflates messages
 - ``status.py``: how calls end
 """

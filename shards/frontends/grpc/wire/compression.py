@@ -7,9 +7,10 @@ from typing import Final
 
 GZIP: Final = b"gzip"
 RATIO_MAX: Final = 1032
-"""The most bytes that one byte of a gzip stream can stand for."""
+"""The maximum number of bytes that one byte of a gzip stream can inflate to."""
 MEMBERS_MAX: Final = 16
-"""A gzip stream may join several members. Each costs a copy of the rest, and clients send only one."""
+"""The maximum number of concatenated members in a gzip stream. Each member costs a copy of the remaining
+data, and real clients send only one."""
 _GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
 
 

@@ -3,10 +3,10 @@
 It does no input or output: what arrives goes in, calls come out as events, and :meth:`Http2Connection.take`
 returns what to send. Everything that a client can make it keep has a limit:
 
-- messages of up to ``MESSAGE_BYTES_MAX``. Those that are larger than a stream's window take turns, with
-  ``LARGE_BYTES_MAX`` at a time, and all that were not answered yet have ``HELD_BYTES_MAX``;
+- messages of up to ``MESSAGE_BYTES_MAX``. Messages larger than a stream's window take turns, with
+  ``LARGE_BYTES_MAX`` in total at a time. All unanswered messages together may have ``HELD_BYTES_MAX``;
 - compressed messages count with their inflated size, and inflating stops at the limit;
-- frames that make work and ask for nothing, such as calls that are cancelled at once, come at a limited rate.
+- overhead frames, which cause work without making a request (such as cancellations), are rate-limited.
 
 Answers are never refused for their size. The owner bounds them: it begins few calls with large answers at a
 time, and lets streams wait for the client.
@@ -36,7 +36,7 @@ from quorate.shards.frontends.grpc.wire.requests import Malformed, Request
 from quorate.shards.frontends.grpc.wire.status import Status
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-"""How every client begins."""
+"""The bytes that every HTTP/2 client sends first."""
 
 # Kinds of frames.
 DATA: Final = 0
@@ -81,60 +81,65 @@ HEAD_BYTES: Final = 9
 PREFIX_BYTES: Final = 5
 """The size of a message's prefix."""
 FRAME_BYTES_MAX: Final = 16 * 1024
-"""The largest payload of a frame, both ways."""
+"""The maximum payload of a frame, in either direction."""
 MESSAGE_BYTES_MAX: Final = 2 << 20
-"""The largest message of a client."""
+"""The maximum size of a message from a client."""
 BODY_BYTES_MAX: Final = 3 << 20
-"""So much of a plain request may wait for the service. A message is a third longer as JSON."""
+"""The maximum number of buffered body bytes of a non-gRPC request. It exceeds ``MESSAGE_BYTES_MAX`` because a
+message is a third longer as JSON."""
 BLOCK_BYTES_MAX: Final = 32 * 1024
 """The largest header block."""
 STREAMS_MAX: Final = 10_000
-"""How many calls a client may have under way, unless the port says otherwise."""
+"""The default limit on the number of calls that a client may have in progress."""
 STREAM_WINDOW_BYTES: Final = 65535
 """Bytes that a client may send for a call before the service has taken any of it: the protocol's default."""
 WINDOW_BYTES: Final = 1 << 20
-"""Bytes that may be on their way to this end, for all calls."""
+"""The connection's receive window: the bytes that may be in flight to this server, over all calls."""
 WINDOW_BYTES_MAX: Final = (1 << 31) - 1
 LARGE_BYTES_MAX: Final = 32 << 20
-"""If the client was granted this much for messages that are larger than a stream's window, others wait."""
+"""The total window that a client is granted for messages larger than a stream's window. Beyond it, further
+large messages wait."""
 HELD_BYTES_MAX: Final = 128 << 20
-"""If the messages of all calls under way have more than this, further ones are refused, unless they are small
-or were granted room."""
+"""If the received messages of all calls in progress exceed this size, further messages are refused, unless
+they are small or were already granted window."""
 SMALL_BYTES: Final = 4096
-"""Messages up to this size pass however much a connection holds."""
+"""Messages up to this size are accepted no matter how much the connection already buffers."""
 INFLATED_MESSAGES: Final = HELD_BYTES_MAX // MESSAGE_BYTES_MAX
-"""One :meth:`Http2Connection.receive` inflates at most as much as so many of the largest messages. The limit
-on held bytes does not ensure that: a call that is cancelled at once holds nothing."""
+"""One call of :meth:`Http2Connection.receive` inflates at most this many times the maximum message size. The
+limit on held bytes does not ensure that: a call that is cancelled at once holds nothing."""
 UNSENT_BYTES_MAX: Final = 16 << 20
-"""If more than this waits for the client, reads are made again later, and their answers are not kept."""
+"""If more than this many bytes are waiting to be sent, the answers of reads are dropped, and the reads are
+repeated later."""
 CONGESTED_BYTES: Final = 128 << 20
 CONGESTED_CALLS: Final = 64
-"""If more than both wait for the client, streams should send no more. A few calls never cause that."""
+"""A connection is congested, and its streams should stop sending, when it exceeds both ``CONGESTED_BYTES``
+unsent bytes and ``CONGESTED_CALLS`` calls with unsent data. So a few calls alone never cause congestion."""
 TOO_MANY_REQUESTS: Final = "too many requests"
 READY_BYTES: Final = 256 * 1024
-"""About the most that :meth:`Http2Connection.take` returns at a time."""
+"""The approximate maximum number of bytes that one :meth:`Http2Connection.take` returns."""
 PING_S: Final = 5.0
-"""The shortest time between two pings of a client that asks for nothing else, as in etcd."""
+"""The minimum number of seconds between two pings from a client that makes no calls, as in etcd."""
 PING_STRIKES_MAX: Final = 2
-"""So many pings may come sooner."""
+"""The number of pings that may arrive less than ``PING_S`` apart before the connection is closed."""
 CHORES_MAX: Final = 20_000
-"""So many frames that ask for nothing may come at once, such as those that cancel a call."""
+"""The burst limit on overhead frames: frames that cause work without making a request, such as
+cancellations."""
 CHORES_PER_S: Final = 2000
-"""And so many over a longer time."""
+"""The sustained rate limit on frames that cause work without making a request."""
 _REQUESTS_MAX: Final = 256
-"""Header blocks whose meaning is remembered."""
+"""The maximum number of parsed header blocks that a connection caches."""
 _REMEMBERED_BYTES_MAX: Final = 256
 
 _FRAME: Final = struct.Struct(">HBBBI")
-"""The length in two parts, kind, flags and stream of a frame."""
+"""The frame header: length (as 16 and 8 bits), type, flags and stream id."""
 _PREFIX: Final = struct.Struct(">BI")
-"""Whether a message is compressed, and its length."""
+"""The prefix of a gRPC message: whether it is compressed, and its length."""
 _FRAME_PREFIX: Final = struct.Struct(">HBBBIBI")
-"""Both, for a frame with one whole message."""
+"""A frame header followed by a gRPC message prefix, for a frame that carries one whole message."""
 
 
 def encode_refusal(text: str) -> bytes:
-    """The frames for an HTTP/2 client that is not served."""
+    """Returns the frames that turn an HTTP/2 client away: empty SETTINGS, then a GOAWAY with ``text``."""
     return frame(SETTINGS, 0, 0, b"") + frame(GOAWAY, 0, 0, struct.pack(">II", 0, NO_ERROR) + text.encode())
 
 
@@ -152,7 +157,8 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 _LENGTHS: Final[dict[int, int]] = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
 _BEGIN_HEAD: Final = frame(HEADERS, END_HEADERS, 0, BEGIN)[:5]
 _SUCCESS_HEAD: Final = frame(HEADERS, END_HEADERS | END_STREAM, 0, SUCCESS)[:5]
-"""The frames of the usual headers, up to the number of their stream."""
+"""The precomputed frame headers, without the stream id, for the usual response headers and success
+trailers."""
 
 
 def _greeting(streams_max: int) -> bytes:
@@ -162,20 +168,21 @@ def _greeting(streams_max: int) -> bytes:
 
 
 class NotHttp2(Exception):
-    """The client does not speak HTTP/2. Nothing was sent to it."""
+    """Raised when the client does not speak HTTP/2. Nothing has been sent to it."""
 
     def __init__(self, data: bytes) -> None:
         super().__init__("this is no client of HTTP/2")
         self.data: Final = data
-        """The bytes that it has sent."""
+        """The bytes that the client has sent so far."""
 
 
 class Broken(Exception):
-    """The connection has to end. :meth:`Http2Connection.take` still returns what tells the client why."""
+    """Raised when the connection must be closed. :meth:`Http2Connection.take` still returns the GOAWAY frame
+    that tells the client why."""
 
 
 class Call:
-    """A request under way."""
+    """The state of one request in progress, which is one HTTP/2 stream."""
 
     __slots__ = (
         "cancel",
@@ -212,55 +219,62 @@ class Call:
         self.path: Final = request.path
         """The method that is called."""
         self.is_over = False
-        """Whether it was answered, or cancelled by the client. Nothing more is sent for it then."""
-        # What the client sends.
+        """Whether the call has been answered in full, or cancelled by the client. Nothing more is sent for it
+        then."""
+        # State of the incoming direction.
         self.has_ended = False
-        """Whether it has sent all."""
+        """Whether the client has finished sending its request."""
         self.credit = STREAM_WINDOW_BYTES
-        """How much more it may send."""
+        """The stream's receive window: how many more bytes the client may send."""
         self.held = 0
-        """How much was received that the service has not taken. Compressed messages count as inflated."""
+        """The received bytes that the service has not consumed yet. Compressed messages count with their
+        inflated size."""
         self.partial: bytearray | None = None
         """The beginning of a message that is not complete."""
         self.missing = 0
-        """How much of it is still to come."""
+        """The number of bytes still missing from the incomplete message."""
         self.received = 0
-        """How much data has come, if the client has announced how much there will be."""
+        """The number of body bytes received. Counted only if the client has sent a content length."""
         self.large_bytes = 0
-        """Its share of ``LARGE_BYTES_MAX``."""
+        """The part of the connection's ``LARGE_BYTES_MAX`` that is granted to this call."""
         self.is_socket = False
-        """Whether it is a WebSocket, on which the client's data has no end."""
-        # What this end sends.
+        """Whether the call is a WebSocket, whose request body never ends."""
+        # State of the outgoing direction.
         self.has_begun = False
         self.used = 0
         """How much of the client's window for the stream is used up."""
         self.unsent: deque[bytes] = deque()
-        """Data that waits for the client's windows."""
+        """The data that is waiting for room in the client's flow-control windows."""
         self.offset = 0
-        """How much of the first part was sent."""
+        """The number of bytes of ``unsent[0]`` that have already been sent."""
         self.unsent_bytes = 0
         self.status = -1
-        """How the call ends, once all is sent; -1: there may be more to send."""
+        """The gRPC status to end the call with once all its data is sent; -1 while the method may still send
+        more."""
         self.failure = ""
         self.trailers: list[Field] | None = None
-        # For the owner of the connection.
+        # Attributes that the connection's owner sets.
         self.is_answered = False
-        """Whether a method has begun to answer it."""
+        """Whether a method has started to handle the call."""
         self.take: Callable[[bytes | None, bool], object] | None = None
-        """Takes further messages."""
+        """The callback that receives the call's further messages, each with whether it is the last."""
         self.cancel: Callable[[], object] | None = None
-        """Ends the work for it if the client cancels it."""
+        """The callback that stops the call's work if the client cancels the call."""
         self.leave: Callable[[], object] | None = None
-        """Tells the client to go on elsewhere, if the answer has no end of its own."""
+        """The callback to run when the node stops, for a call that would not end by itself. It tells the
+        client to continue at another node."""
         self.read: bytes | None = None
-        """The message of a call that only reads, if the call may be made again."""
+        """The request of a read-only call, kept so that the read can be repeated if its answer is dropped;
+        otherwise None."""
         self.drained: Callable[[], object] | None = None
-        """Is told when nothing waits for the client's windows any more."""
+        """The callback to run when the call has no more data waiting for the client's flow-control
+        windows."""
 
 
 Event = tuple[Call, "bytes | None", bool]
-"""A call with its next message, if there is one, and whether the client has sent all. None and False: the
-call was cancelled, or has failed. The messages of a plain request of HTTP are the pieces of its body."""
+"""A tuple of a call, its next message or None, and whether the client has finished sending. None with False
+means that the call was cancelled or has failed. The messages of a non-gRPC request are the pieces of its
+body."""
 
 
 class Http2Connection:
@@ -305,108 +319,117 @@ class Http2Connection:
     )
 
     def __init__(self, overloaded: str = TOO_MANY_REQUESTS, streams_max: int = STREAMS_MAX) -> None:
-        """``overloaded`` is the text for calls beyond ``HELD_BYTES_MAX``."""
+        """``overloaded`` is the error text for calls that are refused because the connection exceeds
+        ``HELD_BYTES_MAX``."""
         self._overloaded: Final = overloaded
         self._streams_max: Final = streams_max
         self._in = b""
-        """A frame that is not complete."""
+        """The received bytes of an incomplete frame."""
         self.is_greeted = False
         """Whether the client has shown that it speaks HTTP/2."""
         self._is_settled = False
-        """Whether its first frame has come, which must be SETTINGS."""
+        """Whether the client's first frame, which must be SETTINGS, has arrived."""
         self._calls: Final[dict[int, Call]] = {}
         self._last = 0
         """The last stream that the client has opened."""
         self._last_taken = -1
-        """The last one that is served, if further calls are to be made elsewhere; -1: they are welcome."""
+        """After a GOAWAY, the last stream that is still served; -1 while new calls are accepted."""
         self._block: tuple[int, int, bytes] | None = None
-        """A header block that is not complete: its stream, its first flags, and what has come of it."""
+        """An incomplete header block: its stream, the flags of its first frame, and its bytes so far."""
         self._decoder: Final = Decoder()
         self._requests: Final[dict[bytes, Request]] = {}
-        """Parsed header blocks, since most calls of a client have equal ones."""
+        """A cache of parsed header blocks, since most calls of a client have identical headers."""
         self._requests_at = 0
-        """The count of the decoder's changes for which that holds."""
+        """The value of the decoder's ``changes`` for which the cache ``_requests`` is valid."""
         self._credit = WINDOW_BYTES
         """Bytes that the client may send for all calls."""
         self._held = 0
-        """Bytes received for calls under way."""
+        """The received bytes that are buffered for calls in progress."""
         self._large = 0
-        """Bytes granted for large messages."""
+        """The total window granted for messages that are larger than a stream's window."""
         self._queued_large: Final[OrderedDict[int, Call]] = OrderedDict()
-        """Calls that wait until fewer large messages are under way."""
+        """The calls with a large message that are waiting for window until fewer large messages are in
+        progress."""
         self.inflated_bytes_max = MESSAGE_BYTES_MAX
-        """How far a message is inflated. The owner may lower it for an unauthenticated client. A call that
-        needs more then waits, and its ``held`` exceeds this bound. The owner fails that call, or restores the
-        bound and calls :meth:`resume`: the first call of a valid user arrives before anything is checked."""
+        """The maximum size to which a compressed message is inflated. The owner may lower it for an
+        unauthenticated client. A call that needs more then waits, and its ``held`` exceeds this bound. The
+        owner fails that call, or restores the bound and calls :meth:`resume`: the first call of a valid user
+        arrives before anything is checked."""
         self._deferred: Final[dict[Call, int]] = {}
-        """The calls that wait for that, each with the bytes that were added to its ``held``."""
+        """The calls that are waiting for ``inflated_bytes_max`` to be restored, each with the bytes that were
+        added to its ``held``."""
         self._inflated = 0
-        """How much the present :meth:`receive` has inflated."""
+        """The number of bytes that the current call of :meth:`receive` has inflated."""
         self._now = 0.0
         self._pinged_s = -math.inf
         self._strikes = 0
         self._is_useful = False
         """Whether something was sent for a call since the last ping."""
         self._chores = CHORES_MAX
-        """How many frames that ask for nothing the client may still send."""
+        """How many more overhead frames, which cause work without making a request, the client may send."""
         self._chores_s = 0.0
-        """When that was last raised."""
+        """When ``_chores`` was last refilled."""
         self._encoder: Final = Encoder()
         self._out: Final[list[bytes]] = []
         """Frames that can be sent."""
         self._ready = 0
-        """How many bytes they have."""
+        """The total size of the frames in ``_out``."""
         self._unsent = 0
-        """How many bytes wait for the client's windows."""
+        """The number of bytes that are waiting for room in the client's flow-control windows."""
         self._window = STREAM_WINDOW_BYTES
-        """How much may be sent for all calls."""
+        """The connection's send window: how many bytes may still be sent over all calls."""
         self._stream_window = STREAM_WINDOW_BYTES
-        """How much may be sent for a call before the client grants more."""
+        """The initial send window of each stream, as set by the client."""
         self._waiting: Final[OrderedDict[int, Call]] = OrderedDict()
         """Calls with something to send, which take turns."""
         self._stuck: Final[dict[int, Call]] = {}
-        """Calls whose own window is used up."""
+        """The calls that cannot send because their stream's window is used up."""
         self.needing_leader: Final[list[Call]] = []
-        """New calls of gRPC with the metadata ``hasleader``. The owner takes them from here."""
+        """New gRPC calls with the metadata ``hasleader``. The connection's owner handles them and clears the
+        list."""
         self.postponed: Final[list[Call]] = []
-        """Reads whose answers found no room. The owner takes them from here, and makes them again."""
+        """The reads whose answers were dropped for lack of room. The connection's owner repeats them and
+        clears the list."""
 
     @property
     def calls(self) -> int:
-        """How many calls are under way."""
+        """The number of calls in progress."""
         return len(self._calls)
 
     @property
     def queued_bytes(self) -> int:
-        """How many bytes were not returned by :meth:`take` yet."""
+        """The number of outgoing bytes that :meth:`take` has not returned yet."""
         return self._ready + self._unsent
 
     @property
     def unparsed_bytes(self) -> int:
-        """How many bytes of an unfinished frame or header block have come."""
+        """The number of received bytes that belong to an incomplete frame or header block."""
         return len(self._in) + (0 if self._block is None else len(self._block[2]))
 
     def restrict(self, inflated_bytes_max: int) -> None:
-        """Lowers that bound for a client that is unauthenticated from now on, and forgets its headers."""
+        """Lowers the limit on inflated message size, and clears the header cache, for a client that is
+        unauthenticated from now on."""
         self.inflated_bytes_max = inflated_bytes_max
         self._requests.clear()
 
     @property
     def congested_bytes(self) -> int:
-        """How many bytes wait for the client, if many calls together have too much; else 0."""
+        """The number of unsent bytes if the connection is congested, that is, if many calls together have too
+        much unsent data; otherwise 0."""
         if self._unsent > CONGESTED_BYTES and len(self._waiting) + len(self._stuck) > CONGESTED_CALLS:
             return self._unsent
         return 0
 
     @property
     def ready_bytes(self) -> int:
-        """How many of them wait for no window."""
+        """The number of outgoing bytes that are ready to send, and not waiting for a flow-control window."""
         return self._ready
 
     # --- What comes in --------------------------------------------------------------------------------------
 
     def receive(self, data: bytes, now: float) -> list[Event]:
-        """Handles what was received at a time in seconds. Raises :class:`Broken` and :class:`NotHttp2`."""
+        """Parses bytes that were received at the time ``now``, in seconds, and returns the resulting events.
+        Raises :class:`Broken` and :class:`NotHttp2`."""
         events: list[Event] = []
         self._now = now
         self._inflated = 0
@@ -452,12 +475,13 @@ class Http2Connection:
         return events
 
     def _put(self, data: bytes) -> None:
-        """Sends a frame."""
+        """Queues an encoded frame for sending."""
         self._out.append(data)
         self._ready += len(data)
 
     def _broken(self, code: int, text: str) -> Broken:
-        """Tells the client why the connection ends. Nothing follows that."""
+        """Queues a GOAWAY that tells the client why the connection ends, and returns the exception to raise.
+        No data is sent after it."""
         self._waiting.clear()
         self._stuck.clear()
         last = self._last if self._last_taken < 0 else self._last_taken
@@ -517,7 +541,8 @@ class Http2Connection:
             raise self._broken(PROTOCOL_ERROR, "a frame names a stream that was not opened")
 
     def _spend(self, chores: int) -> None:
-        """Counts frames that make work and ask for nothing. Raises :class:`Broken` if there are too many."""
+        """Charges the rate limit for frames that cause work without making a request. Raises :class:`Broken`
+        if the client exceeds it."""
         self._chores -= chores
         if self._chores < 0:
             earned = int(min((self._now - self._chores_s) * CHORES_PER_S, CHORES_MAX))
@@ -527,7 +552,8 @@ class Http2Connection:
                 raise self._broken(ENHANCE_YOUR_CALM, "too many calls were cancelled, or other frames sent")
 
     def _ping(self, payload: bytes) -> None:
-        """Answers a ping. Pings may follow one another closely only while calls are answered."""
+        """Answers a ping. Frequent pings are only tolerated while calls are being answered; otherwise this
+        raises :class:`Broken`."""
         self._put(frame(PING, ACK, 0, payload))
         if self._is_useful:
             self._is_useful = False
@@ -613,7 +639,7 @@ class Http2Connection:
             return
         if not stream & 1 or stream <= self._last:
             if stream & 1 and flags & END_STREAM and self._are_trailers(block):
-                self._spend(1)  # They come late, like the data in `_data`.
+                self._spend(1)  # Late trailers are ignored, like late data.
                 return
             code = STREAM_CLOSED if stream == self._last else PROTOCOL_ERROR
             raise self._broken(code, "a stream cannot be used again")
@@ -628,7 +654,7 @@ class Http2Connection:
                 return
         if len(self._calls) >= self._streams_max or self._last_taken >= 0:
             self._spend(1)
-            self._reset(stream, REFUSED_STREAM)  # The client knows that it can call again.
+            self._reset(stream, REFUSED_STREAM)  # This tells the client that it can safely retry.
             return
         call = Call(stream, request)
         self._calls[stream] = call
@@ -642,7 +668,8 @@ class Http2Connection:
             self.needing_leader.append(call)
 
     def _decode(self, block: bytes) -> list[Field]:
-        """Raises :class:`Malformed` for a fault of this request alone."""
+        """Decodes a header block. Raises :class:`Malformed` if only this request is at fault, and
+        :class:`Broken` if the connection cannot continue."""
         try:
             return self._decoder.decode(block)
         except TooManyHeaders as many:  # mypyc gives a name one type.
@@ -651,7 +678,8 @@ class Http2Connection:
             raise self._broken(COMPRESSION_ERROR, str(error)) from None
 
     def _are_trailers(self, block: bytes) -> bool:
-        """Decodes the headers of a closed stream, which may change the table."""
+        """Whether a header block for a closed stream is only trailers. The block is decoded in any case,
+        since it may change the HPACK table."""
         try:
             return not any(name[:1] == b":" for name, _ in self._decode(block))
         except Malformed:
@@ -661,7 +689,8 @@ class Http2Connection:
         """Decodes the headers of a request. Raises :class:`Malformed`."""
         changes = self._decoder.changes
         request = Request(self._decode(block))
-        # A short block can stand for a long list, which an unauthenticated client must not leave behind.
+        # A short block can decode to a long header list, so do not cache the headers of an unauthenticated
+        # client.
         may_remember = len(block) <= _REMEMBERED_BYTES_MAX and self.inflated_bytes_max >= MESSAGE_BYTES_MAX
         if may_remember and changes == self._decoder.changes:
             if self._requests_at != changes or len(self._requests) >= _REQUESTS_MAX:
@@ -671,7 +700,7 @@ class Http2Connection:
         return request
 
     def _trailers(self, call: Call, flags: int, headers: list[Field], events: list[Event]) -> None:
-        """Headers behind the messages, which clients of gRPC do not send."""
+        """Handles headers that follow a request's messages. gRPC clients do not send them."""
         if call.has_ended:
             raise self._broken(STREAM_CLOSED, "a call goes on behind its end")
         if not flags & END_STREAM or any(name[:1] == b":" for name, _ in headers):
@@ -709,7 +738,7 @@ class Http2Connection:
         if not (size or call.has_ended):
             self._spend(1)
         if call.status >= 0:
-            return  # It has failed, and its last messages are still to be sent.
+            return  # The call has failed, and only stays to send its last messages.
         call.held += size
         self._held += size
         if self._held > HELD_BYTES_MAX and call.held > SMALL_BYTES and not call.large_bytes:
@@ -725,12 +754,13 @@ class Http2Connection:
             and int.from_bytes(payload[1:5], "big") == size - PREFIX_BYTES
             and call.request.is_grpc
         ):
-            events.append((call, payload[PREFIX_BYTES:], call.has_ended))  # Mostly, a frame has one message.
+            events.append((call, payload[PREFIX_BYTES:], call.has_ended))  # Usual case: one message a frame.
         else:
             self._messages(call, payload, events)
 
     def _messages(self, call: Call, payload: bytes, events: list[Event]) -> None:
-        """Finds the messages that are complete now."""
+        """Appends ``payload`` to the call's buffered data, and adds an event for each message that is now
+        complete."""
         request = call.request
         if request.body_bytes >= 0:
             call.received += len(payload)
@@ -782,7 +812,8 @@ class Http2Connection:
             events.append((call, None, True))
 
     def _refuse_form(self, call: Call, form: int, events: list[Event]) -> None:
-        """Fails a call whose message is neither plain nor gzip, in the words of gRPC for Go."""
+        """Fails a call whose message is neither uncompressed nor gzip, with the same error texts as
+        grpc-go."""
         coding = call.request.encoding.decode("latin-1")
         if form != 1:
             code, text = Status.INTERNAL, f"grpc: received unexpected payload format {form}"
@@ -798,7 +829,8 @@ class Http2Connection:
         self._refuse(call, code, text, events)
 
     def _inflate(self, call: Call, data: bytes, events: list[Event]) -> bytes | None:
-        """Inflates a message, and counts it as held. None: the call has failed, or has to wait."""
+        """Inflates a message, and adds its size to the call's buffered bytes. Returns None if the call has
+        failed, or must wait until the size limit is restored."""
         bound, others = min(self.inflated_bytes_max, MESSAGE_BYTES_MAX), call.held - len(data)
         is_lowered = bound < MESSAGE_BYTES_MAX
         room = max(HELD_BYTES_MAX - self._held + len(data), SMALL_BYTES - others)
@@ -830,11 +862,13 @@ class Http2Connection:
         self._held += size
 
     def taken(self, call: Call, message: bytes) -> None:
-        """The service has taken a message of a call that goes on, so its client may send more."""
+        """Reports that the service has consumed a message of a call that is still open, so that its client
+        may send more."""
         self.consumed(call, len(message) + PREFIX_BYTES)
 
     def consumed(self, call: Call, size: int) -> None:
-        """The same for so many bytes of a plain request."""
+        """Reports that the service has consumed ``size`` bytes of a call's data, and grants the client more
+        window if that is due."""
         if call.is_over or not size:
             return
         call.held -= size
@@ -850,7 +884,8 @@ class Http2Connection:
             self._widen_for_body(call)
 
     def _widen_for_body(self, call: Call) -> None:
-        """Lets the client of a plain request go on, if the service needs more than a window at a time."""
+        """Grants more window to a non-gRPC request, since the service may need more than one window of its
+        body at once."""
         if call.has_ended or call.credit >= STREAM_WINDOW_BYTES // 4 or call.held > BODY_BYTES_MAX:
             call.missing = 0
             return
@@ -873,7 +908,8 @@ class Http2Connection:
         call.credit = missing
 
     def _let_next(self, call: Call) -> None:
-        """The large message of a call is done with. The next ones may come."""
+        """Releases the window that ``call`` was granted for a large message, and grants it to the calls that
+        are waiting."""
         self._large -= call.large_bytes
         call.large_bytes = 0
         while self._queued_large and self._large < LARGE_BYTES_MAX:
@@ -886,12 +922,12 @@ class Http2Connection:
     # --- Ends of calls ---
 
     def _refuse(self, call: Call, code: int, text: str, events: list[Event]) -> None:
-        """Fails a call for what its client has sent."""
+        """Fails a call with a gRPC status, because of something that its client has sent."""
         self.fail(call, code, text)
         events.append((call, None, False))
 
     def _drop(self, call: Call, code: int, events: list[Event]) -> None:
-        """Ends a call whose client breaks the protocol."""
+        """Resets the stream of a call whose client has violated the protocol."""
         self._spend(1)
         self._finish(call)
         self._reset(call.stream, code)
@@ -901,7 +937,7 @@ class Http2Connection:
         self._put(frame(RST_STREAM, 0, stream, code.to_bytes(4, "big")))
 
     def _finish(self, call: Call) -> None:
-        """Forgets a call."""
+        """Marks a call as over, and frees its buffers and its share of the connection's limits."""
         call.is_over = True
         del self._calls[call.stream]
         self._held -= call.held
@@ -919,17 +955,17 @@ class Http2Connection:
             self._let_next(call)
 
     def cancel(self, call: Call) -> None:
-        """Ends a call at once, and drops what waits for its client."""
+        """Ends a call at once by resetting its stream, and drops its unsent data."""
         if not call.is_over:
             self._finish(call)
             self._reset(call.stream, CANCEL)
 
     def under_way(self) -> list[Call]:
-        """The calls that are not over."""
+        """Returns the calls in progress."""
         return list(self._calls.values())
 
     def abandon(self) -> list[Call]:
-        """The connection is lost. Returns the calls that were under way."""
+        """Ends all calls because the connection is lost, and returns the calls that were in progress."""
         calls = self.under_way()
         for call in calls:
             self._finish(call)
@@ -938,7 +974,7 @@ class Http2Connection:
     # --- What goes out --------------------------------------------------------------------------------------
 
     def take(self) -> bytes:
-        """Returns what to send now. There may be more: call this again until it returns nothing."""
+        """Returns the next bytes to send. There may be more, so call this again until it returns no bytes."""
         if self._waiting:
             self._send_waiting()
         if not self._out:
@@ -949,8 +985,8 @@ class Http2Connection:
         return data
 
     def answer(self, call: Call, message: bytes) -> None:
-        """Sends the only message of a call, and ends it. Does nothing if the call is over, like all that
-        follows."""
+        """Sends the only response message of a call, and ends the call. Like the other sending methods, it
+        does nothing if the call is over."""
         size = len(message) + PREFIX_BYTES
         if size > SMALL_BYTES and self._unsent > UNSENT_BYTES_MAX and call.read is not None:
             self.postponed.append(call)
@@ -993,7 +1029,7 @@ class Http2Connection:
         prefix = _PREFIX.pack(0, len(message))
         if len(message) <= READY_BYTES:
             self._enqueue(call, prefix + message)
-        else:  # A copy of it would hold the node up.
+        else:  # Copying a large message would block the node.
             self._enqueue(call, prefix)
             self._enqueue(call, message)
 
@@ -1002,7 +1038,7 @@ class Http2Connection:
         self.fail(call, Status.OK, "")
 
     def fail(self, call: Call, code: int, text: str, trailers: list[Field] | None = None) -> None:
-        """Ends a call with a status, behind the messages that were sent for it."""
+        """Ends a call with a status, which is sent after the messages that are already queued for it."""
         if call.is_over or call.status >= 0:
             return
         call.status, call.failure, call.trailers = code, text, trailers
@@ -1010,18 +1046,20 @@ class Http2Connection:
             self._close(call)
 
     def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
-        """Begins the answer to a plain request of HTTP. ``length`` is -1 if it is not known."""
+        """Sends the response headers for a non-gRPC request. ``kind`` is the content type, and ``length`` is
+        -1 if it is not known."""
         if not call.is_over:
             call.has_begun = True
             self._put(frame(HEADERS, END_HEADERS, call.stream, self._encoder.plain(status, kind, length)))
 
     def write(self, call: Call, parts: list[bytes]) -> None:
-        """Goes on with it, until :meth:`end`."""
+        """Queues more of the response body of a non-gRPC request. :meth:`end` completes the response."""
         for part in parts:
             self._enqueue(call, part)
 
     def leave(self, reason: str = "") -> None:
-        """Tells the client to make further calls elsewhere. Those under way go on."""
+        """Sends a GOAWAY, which tells the client to make further calls elsewhere. Calls in progress
+        continue."""
         if self._last_taken < 0:
             self._last_taken = self._last
             self._put(frame(GOAWAY, 0, 0, struct.pack(">II", self._last, NO_ERROR) + reason.encode()))
@@ -1092,5 +1130,6 @@ class Http2Connection:
             self._put(frame(HEADERS, END_HEADERS | END_STREAM, stream, block))
         if not call.has_ended:
             self._reset(stream, NO_ERROR)  # The client need not send the rest.
-            # Its last frame may be on its way. That is no misuse, however many calls end like this.
+            # The client's last frame may still be in flight. That is not abuse, however many calls end like
+            # this, so allow one more overhead frame.
             self._chores = min(self._chores + 1, CHORES_MAX)

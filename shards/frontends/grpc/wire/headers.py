@@ -5,14 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 Field = tuple[bytes, bytes]
-"""A name and its value."""
+"""A header field: its name and its value."""
 
 TABLE_BYTES: Final = 4096
-"""The most that the dynamic table of either end holds: the protocol's default."""
+"""The maximum size of the HPACK dynamic table at either end: the protocol's default."""
 ENTRY_BYTES: Final = 32
 """HPACK's overhead for a field, beside its name and value."""
 LIST_BYTES_MAX: Final = 16 * 1024
-"""The most that a request's headers may have, counted like this."""
+"""The maximum size of a request's headers, where each field counts as its name and value plus
+``ENTRY_BYTES``."""
 TEXT_MAX: Final = 1024
 """The text of a status is cut off at this length, so that it fits into a frame."""
 _NUMBER_BITS_MAX: Final = 28
@@ -88,7 +89,7 @@ def _field(text: str) -> Field:
 
 
 STATIC: Final[list[Field]] = [_field(text) for text in ("", *_STATIC_TEXTS)]
-"""The fields that every block may name by number, from 1 on."""
+"""HPACK's static table: the fields that any header block can refer to by index, starting at 1."""
 
 
 class BadHeaders(Exception):
@@ -96,7 +97,8 @@ class BadHeaders(Exception):
 
 
 class TooManyHeaders(BadHeaders):
-    """A block has more than ``LIST_BYTES_MAX``. It was read to its end, so later ones can be decoded."""
+    """Raised when a block's headers exceed ``LIST_BYTES_MAX``. The block was read to its end, so later blocks
+    can still be decoded."""
 
 
 # --- Huffman codes ------------------------------------------------------------------------------------------
@@ -127,13 +129,14 @@ _SYMBOLS: Final[dict[int, bytes]] = {
     b"\x1d\x1e\x1f\x7f\xdc\xf9",
     30: b"\n\r\x16",
 }
-"""The bytes whose codes have each length. The codes count upwards in this order, so the lengths give them."""
+"""The bytes of the Huffman alphabet, by the length of their codes in bits. The code is canonical, so these
+lengths and this order determine it."""
 _CODE_BITS_MAX: Final = 30
 
 
 def _ranges() -> list[tuple[int, int, int, bytes]]:
-    """For each length: the end of its codes, and its length, first code and bytes. Ends and codes are shifted
-    to the left of 30 bits."""
+    """Returns, for each Huffman code length, the tuple (end of its range of codes, length, first code,
+    symbols). Ends and codes are left-aligned in 30 bits."""
     found, code = [], 0
     for length, symbols in _SYMBOLS.items():
         shift = _CODE_BITS_MAX - length
@@ -145,11 +148,12 @@ def _ranges() -> list[tuple[int, int, int, bytes]]:
 
 _RANGES: Final[list[tuple[int, int, int, bytes]]] = _ranges()
 _CODES_END: Final[int] = _RANGES[-1][0]
-"""Only the mark of the end, 30 ones, is no smaller. It must not occur."""
+"""The end of the range of valid codes. Only the end-of-string code, which is 30 one bits, reaches it; that
+code must not occur in a string."""
 
 
 def decode_huffman(data: bytes) -> bytes:
-    """Decodes a text. Raises :class:`BadHeaders`."""
+    """Decodes a Huffman-coded string. Raises :class:`BadHeaders`."""
     out = bytearray()
     waiting = bits = at = 0
     end = len(data)
@@ -160,7 +164,7 @@ def decode_huffman(data: bytes) -> bytes:
             at += 1
         if bits >= _CODE_BITS_MAX:
             first = waiting >> bits - _CODE_BITS_MAX
-        else:  # The last byte is filled up with ones, and so is this.
+        else:  # Pad with one bits, as the encoder pads the last byte.
             missing = _CODE_BITS_MAX - bits
             first = (waiting << missing) | (1 << missing) - 1
         if first >= _CODES_END:
@@ -191,10 +195,11 @@ class Decoder:
         self._size = 0
         self._limit = TABLE_BYTES
         self.changes = 0
-        """How often the table has changed. Until it does so again, equal blocks have equal headers."""
+        """How often the dynamic table has changed. While this number stays the same, equal blocks decode to
+        equal headers."""
 
     def decode(self, block: bytes) -> list[Field]:
-        """Returns names and values. Raises :class:`BadHeaders`."""
+        """Decodes a header block into (name, value) pairs. Raises :class:`BadHeaders`."""
         found: list[Field] = []
         at, end, size = 0, len(block), 0
         while at < end:
@@ -259,7 +264,8 @@ class Decoder:
 
 
 def _number(block: bytes, at: int, mask: int) -> tuple[int, int]:
-    """Reads a number that begins in the last bits of a byte, and returns what follows it."""
+    """Reads an HPACK integer that starts in the ``mask`` bits of the byte at ``at``. Returns it and the
+    offset just after it."""
     if at >= len(block):
         raise BadHeaders(_CUT)
     number = block[at] & mask
@@ -294,12 +300,14 @@ _CUT: Final = "a header block ends early"
 
 
 def literal(name: bytes, value: bytes, first: int = 0) -> bytes:
-    """Encodes a field. By default it goes into no table."""
+    """Encodes a header field as an HPACK literal. With the default ``first``, the field is not added to the
+    dynamic table."""
     return b"".join((bytes((first,)), _length(len(name)), name, _length(len(value)), value))
 
 
 def reply_fields(status: int, kind: bytes) -> list[Field]:
-    """The headers of an answer that is not gRPC, in any version of HTTP, but for its status and length."""
+    """Returns the headers of a non-gRPC response, in any HTTP version, except its status and content
+    length."""
     fields: list[Field] = [(b"content-type", kind)]
     if status == 401:  # RFC 6750, 3
         fields.append((b"www-authenticate", b"Bearer"))
@@ -324,16 +332,17 @@ _STATUS_OK: Final = b"\x88"
 _TYPE: Final = b"content-type", b"application/grpc"
 _SUCCESS: Final = b"grpc-status", b"0"
 _ADDED: Final = 0x40
-"""The first byte of a field that goes into the table."""
+"""The first byte of a literal field that is added to the dynamic table."""
 _NEWEST: Final = b"\xbe"
-"""The field that went into the table last, and the one before it."""
+"""The one-byte reference to the newest entry of the dynamic table."""
 _SECOND: Final = b"\xbf"
 
 
 class Encoder:
-    """Encodes the headers that begin an answer, and those that end it.
+    """Encodes the headers that begin a response, and the trailers that end it.
 
-    The two fields that every answer has go into the client's table. From then on they take a byte each.
+    The two fields that every successful response has, ``content-type`` and ``grpc-status``, are added to the
+    client's dynamic table. From then on they take a byte each.
     """
 
     __slots__ = ("_known", "_prefix", "_uses_table", "is_ready")
@@ -341,20 +350,22 @@ class Encoder:
     def __init__(self) -> None:
         self._uses_table = True
         self._known = 0
-        """How many of the two fields are in the table."""
+        """How many of the fields ``content-type`` and ``grpc-status`` are in the client's dynamic table."""
         self._prefix = b""
         """The bytes with which the next block has to begin."""
         self.is_ready = False
-        """Whether :data:`BEGIN` and :data:`SUCCESS` can be sent."""
+        """Whether both usual fields are in the client's table, so that the precomputed :data:`BEGIN` and
+        :data:`SUCCESS` can be sent."""
 
     def limit_table(self, size: int) -> None:
-        """The client says how large its table may be. A smaller one than usual is not used at all."""
+        """Applies the client's limit on the size of its dynamic table. A table smaller than the default is
+        not used at all."""
         if size < TABLE_BYTES and self._uses_table:
             self._uses_table = self.is_ready = False
             self._prefix = b"\x20"
 
     def begin(self, *more: Field) -> bytes:
-        """The headers before the first message."""
+        """Encodes the headers that precede a response's first message."""
         prefix, self._prefix = self._prefix, b""
         rest = b"".join([literal(name, value) for name, value in more])
         if not self._uses_table:
@@ -365,7 +376,7 @@ class Encoder:
         return _STATUS_OK + literal(*_TYPE, _ADDED) + rest
 
     def end(self, code: int, text: str) -> bytes:
-        """The trailers, with the status of the call. They always follow a block of :meth:`begin`."""
+        """Encodes the trailers with the call's status. They always follow a block from :meth:`begin`."""
         prefix, self._prefix = self._prefix, b""  # The table may have shrunk since that block.
         if code:
             message = literal(b"grpc-message", encode_text(text[:TEXT_MAX])) if text else b""
@@ -379,7 +390,8 @@ class Encoder:
         return SUCCESS
 
     def plain(self, status: int, kind: bytes, length: int) -> bytes:
-        """The headers of an answer that is not gRPC. ``length`` is -1 if it is not known."""
+        """Encodes the headers of a non-gRPC response. ``kind`` is the content type, and ``length`` is -1 if
+        it is not known."""
         prefix, self._prefix = self._prefix, b""
         fields = [(b":status", b"%d" % status), *reply_fields(status, kind)]
         if length >= 0:
@@ -388,13 +400,15 @@ class Encoder:
 
 
 BEGIN: Final = _STATUS_OK + _SECOND
-"""The headers before the first message, once both fields are in the client's table."""
+"""The encoded response headers, valid once ``content-type`` and ``grpc-status`` are in the client's dynamic
+table."""
 SUCCESS: Final = _NEWEST
-"""The trailers of a call that succeeded, from then on."""
+"""The encoded trailers of a successful call, valid once ``grpc-status`` is in the client's dynamic table."""
 
 
 def encode_text(text: str) -> bytes:
-    """Encodes the text of a status: all but printable ASCII as ``%`` and two digits for each byte."""
+    """Percent-encodes a status message for ``grpc-message``: every byte that is not printable ASCII, and
+    ``%`` itself."""
     if text.isascii() and text.isprintable() and "%" not in text:
         return text.encode()
     return b"".join(

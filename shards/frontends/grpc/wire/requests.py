@@ -24,11 +24,11 @@ PLAIN_PREFIX: Final = b"grpc-metadata-"
 
 
 class Malformed(Exception):
-    """No request can have these headers."""
+    """Raised when a request's headers are invalid."""
 
 
 class Request:
-    """The headers of a request. Calls with equal headers share it."""
+    """The parsed headers of a request. Calls with identical headers share one instance."""
 
     __slots__ = (
         "body_bytes",
@@ -43,7 +43,7 @@ class Request:
     )
 
     def __init__(self, headers: list[Field]) -> None:
-        """Raises :class:`Malformed`."""
+        """Parses and validates ``headers``. Raises :class:`Malformed`."""
         self.headers: Final = headers
         self.method: Final = _check(headers)
         self.path: Final = self.get(b":path")
@@ -62,7 +62,7 @@ class Request:
         if length and not length.isdigit():
             raise Malformed("the length is no number")
         self.body_bytes: Final = int(length[:16]) if length else -1
-        """How much data the client has announced; -1: it has not."""
+        """The content length that the client has announced; -1 if it has announced none."""
 
     def get(self, name: bytes) -> bytes:
         """The value of a header; empty if it is missing."""
@@ -73,7 +73,8 @@ class Request:
 
 
 def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
-    """The token of a call, and whether the call needs a leader."""
+    """Returns a call's token, and whether the call requires a leader, from the headers whose names start with
+    ``prefix`` and from ``authorization``."""
     token = authorization = b""
     needs_leader = False
     for name, value in headers:
@@ -91,7 +92,8 @@ def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
 
 
 def _check(headers: list[Field]) -> bytes:
-    """Returns the method of a request. Raises :class:`Malformed`."""
+    """Validates a request's headers by the rules of HTTP/2, and returns its method. Raises
+    :class:`Malformed`."""
     seen, method, is_over = 0, b"", False
     for name, value in headers:
         if _BREAKS.search(name) or _BREAKS.search(value):

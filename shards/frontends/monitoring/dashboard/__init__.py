@@ -1,1 +1,2 @@
-"""The dashboard: a web page of every node that shows the cluster, and its data."""
+"""The dashboard: a web page, served by every node, that shows the whole cluster. This package also collects
+its data."""

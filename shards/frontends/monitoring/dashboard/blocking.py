@@ -9,17 +9,20 @@ from quorate.router.wire.answers import ClaimedPartition
 from quorate.shards.engine.health.facts import LASTING_S
 
 _STAND_BY: Final = frozenset(("election",))
-"""Types whose waiting sessions are not stuck: candidates stand by for as long as there is a leader."""
+"""The primitive types whose waiters do not count as stuck. An election's candidates are meant to wait for as
+long as there is a leader."""
 
 
 class Lasting:
-    """Tells claims that have not changed for :data:`LASTING_S` from those that come and go."""
+    """Picks out the claims (holds and waits on primitives) that have been unchanged for :data:`LASTING_S`
+    from those that come and go."""
 
     def __init__(self) -> None:
         self._since: dict[tuple[object, ...], float] = {}
 
     def of(self, now_s: float, contended: Sequence[ClaimedPartition]) -> list[ClaimedPartition]:
-        """``contended`` with only those claims. Call it with each new state."""
+        """Returns ``contended`` with only the claims that have been unchanged for :data:`LASTING_S`. Call it
+        with each new poll's result, since it tracks how long each claim has existed."""
         since: dict[tuple[object, ...], float] = {}
         found: list[ClaimedPartition] = []
         for one in contended:
@@ -27,7 +30,7 @@ class Lasting:
                 continue
             claims = []
             for claim in one["claims"]:
-                number = claim.get("number")  # An older release does not tell it.
+                number = claim.get("number")  # An older release does not report it.
                 key = one["slot"], *one["id"], one["partition"], claim["session"], claim["waits"], number
                 since[key] = self._since.get(key, now_s)
                 if now_s - since[key] >= LASTING_S:
@@ -38,8 +41,8 @@ class Lasting:
 
 
 def circles(contended: Sequence[ClaimedPartition]) -> list[list[str]]:
-    """The sessions that wait for one another in a circle. Each circle begins with its lowest session id and
-    follows who waits for whom."""
+    """Returns the cycles of sessions that wait for one another. Each cycle starts with its lowest session id,
+    and each session in it waits for the next."""
     waits: dict[str, set[str]] = {}
     for one in contended:
         by_key: dict[str, tuple[list[str], list[str]]] = {}
@@ -59,7 +62,8 @@ def circles(contended: Sequence[ClaimedPartition]) -> list[list[str]]:
 def _follow(
     first: str, waits: Mapping[str, set[str]], done: set[str], found: dict[tuple[str, ...], None]
 ) -> None:
-    """Walks depth first from ``first``, without recursion, since lines may be long."""
+    """Searches the wait-for graph depth first from the session ``first``, and adds each cycle to ``found``.
+    It avoids recursion, since chains of waiters may be long."""
     path, on_path = [first], {first: 0}
     stack = [(first, iter(sorted(waits.get(first, ()))))]
     while stack:

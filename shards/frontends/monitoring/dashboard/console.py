@@ -1,4 +1,5 @@
-"""Watches the whole cluster for the dashboard of one node, while a page is open or metrics are read."""
+"""Polls the whole cluster for the dashboard of one node, while a dashboard page is open or metrics are being
+read."""
 
 from __future__ import annotations
 
@@ -24,17 +25,19 @@ from quorate.shards.frontends.monitoring.observer import Observer
 
 INTERVAL_S: Final = 1.0
 GROUPS_A_SECOND: Final = 1000
-"""Larger clusters are looked at less often, since each look takes time from the nodes' own work."""
+"""The polling interval grows by ``INTERVAL_S`` for each this many groups, since every poll takes CPU time
+from the nodes' own work."""
 ANSWER_S: Final = 0.8
-"""With the usual timing, later answers are not waited for."""
+"""The seconds that a poll waits for the nodes' answers, with the default timing."""
 ANSWER_S_MAX: Final = 4.0
 VIEWERS_MAX: Final = 24
 FRESH_S: Final = 5.0
-"""One look serves all requests for metrics within this time."""
+"""Requests for metrics reuse the last poll of the cluster if it is newer than this many seconds."""
 
 
 class Viewer:
-    """An open page. It gets what is new, or everything if it was too slow."""
+    """One open dashboard page. It gets the changes from each poll, or the complete state if it has missed an
+    update."""
 
     def __init__(self) -> None:
         self._pending: Sections | None = None
@@ -42,13 +45,14 @@ class Viewer:
         self._needs_all = True
 
     def publish(self, overview: Sections, news: Sections) -> None:
-        """Offers the next state."""
+        """Offers the page the result of a new poll: ``overview`` is the complete state, and ``news`` has only
+        its changes."""
         self._needs_all = self._needs_all or self._pending is not None
         self._pending = whole(overview) if self._needs_all else news
         self._news.set()
 
     async def next(self) -> Sections:
-        """Waits for the next state."""
+        """Waits for the next update of the page, and returns it."""
         await self._news.wait()
         self._news = trio.Event()
         found, self._pending, self._needs_all = self._pending or {}, None, False
@@ -56,7 +60,8 @@ class Viewer:
 
 
 class Console:
-    """Asks all nodes through the node that it runs on, so it needs no connection of its own."""
+    """Polls all nodes for the dashboard. It asks them through the node that it runs on, so it needs no
+    network connection of its own."""
 
     def __init__(self, node: MeasuredNode, address: str, connect: Callable[[Caller], ByteLink]) -> None:
         """``connect`` opens a connection to the node at ``address`` inside this process, for a caller."""
@@ -67,14 +72,15 @@ class Console:
         self.ids: Final = SessionIds()
         self._viewers: Final[set[Viewer]] = set()
         self._wanted = trio.Event()
-        """Set while there is something to do."""
+        """Set when a viewer or a request needs the poller to run."""
         self._observer: Final = Observer(self.ids)
         self._looked_s = -math.inf
         self._client: Client | None = None
         self._opened: trio.Event = trio.Event()
 
     async def run(self) -> None:
-        """Runs until cancelled. It does nothing before the first request."""
+        """Polls the cluster while there are viewers, until cancelled. It does nothing before the first
+        request."""
         await self._wanted.wait()
         try:
             async with self.acting(LOCAL_CALLER) as client:
@@ -85,7 +91,8 @@ class Console:
             self._client, self._opened = None, trio.Event()
 
     async def client(self) -> Client:
-        """The dashboard's client, which is connected to this node only."""
+        """Returns the dashboard's client, which is connected to this node only. Waits for it to be opened on
+        first use."""
         while self._client is None:
             self._wanted.set()
             await self._opened.wait()
@@ -93,12 +100,12 @@ class Console:
 
     @property
     def is_full(self) -> bool:
-        """Whether the node serves as many dashboards as it should."""
+        """Whether the node already serves the maximum number of open dashboards."""
         return len(self._viewers) >= VIEWERS_MAX
 
     @contextmanager
     def viewing(self) -> Iterator[Viewer]:
-        """Watches the cluster for the length of the block."""
+        """Yields a viewer that receives updates. The cluster is polled for as long as the block runs."""
         viewer = Viewer()
         self._viewers.add(viewer)
         self._wanted.set()
@@ -108,7 +115,8 @@ class Console:
             self._viewers.discard(viewer)
 
     async def health(self) -> Sequence[Reason]:
-        """The reasons that ``quorate status`` would give; none if the nodes cannot be asked in time."""
+        """Returns the health problems that ``quorate status`` would report. Returns none if the nodes cannot
+        be polled in time."""
         if trio.current_time() >= self._looked_s + FRESH_S:
             with trio.move_on_after(ANSWER_S_MAX + INTERVAL_S) as limit, self.viewing() as viewer:
                 await viewer.next()
@@ -117,7 +125,8 @@ class Console:
         return self._overview.health
 
     def acting(self, caller: Caller) -> AbstractAsyncContextManager[Client]:
-        """A client that may do what ``caller`` may. The audit log has the caller's name."""
+        """Returns a context manager that opens a client with the rights of ``caller``. Its actions appear in
+        the audit log under the caller's name."""
         return attach([self._address], partial(self._dial, caller), name=f"dashboard of {self._node.name}")
 
     async def _dial(self, caller: Caller, address: str) -> ByteLink:
@@ -143,7 +152,7 @@ class Console:
             await trio.sleep_until(began_s + INTERVAL_S * max(1, math.ceil(groups / GROUPS_A_SECOND)))
 
     async def _look(self, client: Client) -> Sections:
-        """Asks all nodes, and takes their answers."""
+        """Polls all connected nodes once, and returns the updated sections of the overview."""
         engine = self._node.engine
         shard_map = engine.shard_map
         infos = () if shard_map is None else sorted(shard_map.nodes.values(), key=lambda info: info.id)

@@ -1,4 +1,5 @@
-"""The feed of events: what the nodes remember, in words and without repetitions."""
+"""Builds the dashboard's event feed: turns the events that nodes have recorded into text, and merges
+duplicates."""
 
 from __future__ import annotations
 
@@ -9,7 +10,8 @@ from quorate.shards.replica.system.drains import MANUAL, SLOW
 
 FEED_MAX: Final = 300
 TOGETHER_S: Final = 3.0
-"""Nodes that lose a peer within this time tell of the same event."""
+"""If several nodes report losing or connecting to the same peer within this many seconds, the feed shows one
+event."""
 _OF_CLUSTER: Final = frozenset(
     (
         "joined",
@@ -30,7 +32,7 @@ _OF_CLUSTER: Final = frozenset(
         "dropped",
     )
 )
-"""All nodes note these, so only this one's are shown."""
+"""The kinds of events that every node records. The feed shows only the local node's copy of each."""
 _ABOUT_PEERS: Final = frozenset(("connected", "disconnected"))
 _STATES: Final = {
     "active": "is an active member",
@@ -50,11 +52,12 @@ class Feed:
 
     def __init__(self) -> None:
         self.shown: Final[dict[int, dict[str, Any]]] = {}
-        """By number: the time in seconds since 1970, the node that reported it, its weight (``info``,
-        ``good``, ``warning``) and the text."""
+        """The events to show, by serial number. Each has its Unix time, the node that reported it, its
+        severity (``weight``: ``info``, ``good`` or ``warning``) and its text."""
         self._next = 0
         self._peers: Final[dict[tuple[str, str], tuple[int, float, list[str]]]] = {}
-        """By kind and peer: number and time of the last event about it, and the nodes that reported it."""
+        """For each (event kind, peer): the serial number and time of the last such event, and the nodes that
+        reported it."""
         self._names: Final[dict[int, str]] = {}
         """The names of nodes by id, including those that have left the cluster."""
 
@@ -67,7 +70,8 @@ class Feed:
         *,
         is_own: bool,
     ) -> None:
-        """Adds the newest events of a node. ``names``: those of all nodes, by id."""
+        """Adds the newest events of the node ``node`` to the feed. ``names`` has the names of all nodes, by
+        id. ``is_own`` says that ``node`` is the node that serves the dashboard."""
         self._names.update(names)
         for event in events:
             if event["kind"] == "removed" and "peer" in event:  # Older releases give only the name.
@@ -103,7 +107,7 @@ class Feed:
 
 
 def words(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
-    """The weight of an event, and its text."""
+    """Returns an event's severity (``info``, ``good`` or ``warning``) and its text."""
     if kind == "started":
         return "info", "started"
     if kind == "leads":
@@ -152,7 +156,7 @@ def _about_chore(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
         return "info", f"{event['node']} began to get a replica of {_groups(event)}"
     if kind == "dropped":
         return "info", f"{event['node']} no longer has a replica of {_groups(event)}"
-    return "info", kind  # Of a later release.
+    return "info", kind  # An event kind from a newer release.
 
 
 def _slots(count: int) -> str:

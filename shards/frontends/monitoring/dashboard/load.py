@@ -1,4 +1,5 @@
-"""Throughput and latency of the whole cluster, second by second, from the journals of its nodes."""
+"""Computes the throughput and latency of the whole cluster, second by second, from the statistics that its
+nodes record."""
 
 from __future__ import annotations
 
@@ -10,7 +11,7 @@ from quorate.shards.replica.telemetry.counts import BOUNDS_US
 
 SECONDS_KEPT: Final = 300
 LATE_S: Final = 3
-"""A second is shown when it is over for so long. By then the journals of all nodes have it."""
+"""A second's statistics are shown only after this many seconds, by when all nodes have reported them."""
 _BUCKETS: Final = len(BOUNDS_US) + 1
 
 
@@ -23,13 +24,14 @@ class _Second:
 
 
 class Load:
-    """Adds up what the nodes tell."""
+    """Sums the per-second call statistics that the nodes report."""
 
     def __init__(self) -> None:
         self._seconds: Final[dict[int, _Second]] = {}
 
     def add(self, now_s: float, seconds: Sequence[Sequence[Any]]) -> None:
-        """Adds the newest entries of a node's journal, in order. The last one ended at about ``now_s``."""
+        """Adds a node's newest per-second statistics, given oldest first. The last entry ended at about
+        ``now_s``."""
         end = now_s
         for _, span_ms, calls, refused in reversed(seconds):
             begin = end - span_ms / 1000
@@ -41,7 +43,8 @@ class Load:
             del self._seconds[second]
 
     def _spread(self, begin: float, end: float, calls: Sequence[int], refused: int) -> None:
-        """Divides an entry among the seconds that it covers. It begins at another time on each node."""
+        """Divides one reported interval among the clock seconds that it overlaps, since each node's intervals
+        start at a different time."""
         for second in range(math.floor(begin), math.ceil(end)):
             share = (min(end, second + 1) - max(begin, second)) / (end - begin)
             one = self._seconds.setdefault(second, _Second())
@@ -51,7 +54,8 @@ class Load:
             one.refused += refused * share
 
     def shown(self, now_s: float) -> dict[int, list[float | None]]:
-        """By second: calls, their median and 99th percentile in milliseconds, and refusals."""
+        """Returns a row for each complete second: the number of calls, their median and 99th percentile
+        latency in milliseconds, and the number of refusals."""
         return {
             second: [
                 round(sum(one.calls), 1),
@@ -65,8 +69,8 @@ class Load:
 
 
 def quantile(buckets: Sequence[float], share: float) -> float | None:
-    """The duration in milliseconds that this share of the calls does not exceed, by interpolation within a
-    bucket; None without calls."""
+    """Returns the latency in milliseconds that the fraction ``share`` of the calls does not exceed,
+    interpolating within a histogram bucket. Returns None if there are no calls."""
     total = sum(buckets)
     if total < 0.5:
         return None

@@ -5,13 +5,13 @@ group 0 knows the members. So ``Observer`` polls all of them, and :meth:`Overvie
 
 - ``led``: whether each group has a leader. It decides the exit code of ``quorate status``.
 - ``incomplete``: the groups that might stop if a host stops now. It decides ``quorate status --replicas``.
-- ``health``: the reasons that operators read, which ``shards/engine/health/`` words.
+- ``health``: the problems that operators are shown, whose texts come from ``shards/engine/health/``.
 
 For example, n1 and n2 cannot reach each other, and n3 leads a group of all three. The leader sees two
 followers that are up to date. Yet if n3 stops, the others cannot elect a leader. Only the links that n1 and
 n2 report show this, so the group is incomplete.
 
-The trap is that silence proves little. A node may be busy, behind a broken link, or too old to know the
+A node's failure to answer proves little. A node may be busy, behind a broken link, or too old to know the
 request. Advice to replace such a node would give up a healthy copy. So a connected node's last answer counts
 for ``PATIENCE_S``, and a node counts as running if any other node reaches it.
 
@@ -43,20 +43,22 @@ from quorate.shards.frontends.monitoring.versions import known_levels, release_i
 
 SLOW_MAX: Final = 200
 PATIENCE_S: Final = 5.0
-"""A connected node that says nothing for so long is shown as down."""
+"""A connected node that has not answered for this many seconds is shown as down."""
 PAUSE_S: Final = 10.0
-"""Over a longer time, rates would say little about the present."""
+"""Rates are not computed if two polls are further apart than this, since they would say little about the
+current load."""
 KEYED: Final = frozenset(("groups", "load", "events", "slow"))
-"""Sections with rows by key, of which only the changed ones are sent."""
+"""The sections that consist of rows by key. Only their changed rows are sent to a page."""
 
 Sections = dict[str, Any]
 
 
 class Overview:
-    """Remembers what it needs of earlier answers."""
+    """Combines the nodes' answers from successive polls into one view of the cluster, and keeps the history
+    that this needs."""
 
     def __init__(self, own: str) -> None:
-        """``own``: the name of the node that serves the dashboard."""
+        """``own`` is the name of the node that serves the dashboard."""
         self._own = own
         self._database: Database | None = None
         """The active process's last view of the database; None for a Raft cluster."""
@@ -76,20 +78,20 @@ class Overview:
         """The latest state of all sections."""
         self.health: Sequence[Reason] = ()
         self.awaited: Sequence[Reason] = ()
-        """What a command that cannot finish is waiting for."""
+        """The reasons to show when a command cannot finish: the conditions that it is waiting for."""
         self.led: Mapping[int, bool] = {}
-        """Every group of the cluster, and whether it has a leader, as far as a node knows."""
+        """For every group of the cluster, whether any node knows of a leader for it."""
         self.incomplete: Sequence[int] = ()
         """The groups that might stop if a host stops now."""
 
     def take(
         self, now_s: float, nodes: Sequence[Node], connected: Container[int], observed: Observed
     ) -> Sections:
-        """Takes the nodes of the cluster, the ids of the connected ones, and their latest answers. Returns
-        the new state of all sections."""
+        """Updates the overview with a new poll: the cluster's nodes, the ids of the connected nodes, and
+        their latest answers. Returns the new state of all sections."""
         new, cluster, replicas = observed.answers, observed.cluster, observed.replicas
         self._answers.update((node, (now_s, answer)) for node, answer in new.items())
-        # A node may be too busy to answer at once.
+        # Recent earlier answers count too, since a node may be too busy to answer every poll.
         answers = {
             node: answer
             for node, (at_s, answer) in self._answers.items()
@@ -194,7 +196,8 @@ class Overview:
 
 
 def _unused_level(levels: Mapping[int, int | None], level: int | None) -> int | None:
-    """The level that all nodes know, if that of the cluster is lower."""
+    """Returns the highest feature level that all nodes support, if the cluster's ``level`` is lower;
+    otherwise None."""
     known = [one for one in levels.values() if one is not None]
     if level is None or not known or len(known) < len(levels) or min(known) <= level:
         return None
@@ -202,8 +205,9 @@ def _unused_level(levels: Mapping[int, int | None], level: int | None) -> int | 
 
 
 def _settings(answers: Collection[NodeObservation]) -> Settings:
-    """The last backup and the reached quotas, from the node with the newest shard map. Without a
-    schedule, an old failure means nothing."""
+    """Returns the state of the last backup and the quotas that are reached, from the node with the newest
+    shard map. The backup is left out if no node has a backup schedule, since an old failure then does not
+    matter."""
     latest = max(answers, key=lambda answer: answer["status"]["map_version"] or 0, default=None)
     if latest is None:
         return {}
@@ -224,7 +228,8 @@ def _node(
     level: int | None,
     is_older: bool,
 ) -> NodeRow:
-    """``peers``: the name of each other node that has answered, and whether it is connected to this one."""
+    """Builds the dashboard's row for one node. ``peers`` has the name of each other node that has answered,
+    and whether it is connected to this node."""
     told: NodeCondition = {} if answer is None else answer
     status = None if answer is None else answer["status"]
     return {
@@ -253,7 +258,8 @@ def _node(
 
 
 def changes(before: Sections, now: Sections) -> Sections:
-    """The changes in ``now``: whole sections, and the changed rows and missing keys of those with keys."""
+    """Returns the sections of ``now`` that differ from ``before``. For a section with keyed rows, only the
+    changed rows and the removed keys are included."""
     found: Sections = {}
     for name, section in now.items():
         if name in before and before[name] == section:
@@ -270,7 +276,7 @@ def changes(before: Sections, now: Sections) -> Sections:
 
 
 def whole(now: Sections) -> Sections:
-    """Everything in the form of :func:`changes`."""
+    """Returns all sections in the format of :func:`changes`, for a page that needs the complete state."""
     return {
         name: {"rows": section, "gone": []} if name in KEYED else section for name, section in now.items()
     }

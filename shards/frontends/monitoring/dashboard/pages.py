@@ -1,4 +1,5 @@
-"""The dashboard's addresses: its files, the stream of news, and questions about single things."""
+"""The dashboard's HTTP routes: its static files, the stream of live updates, and the API for single queries
+and changes."""
 
 from __future__ import annotations
 
@@ -43,9 +44,10 @@ HEADERS: Final = {
     "cache-control": "no-store",
 }
 QUESTION_S: Final = 8.0
-"""Below the time that the port gives to a request."""
+"""The timeout for a dashboard query to the cluster. It is shorter than the port's timeout for a whole
+request."""
 _RETRY_S: Final = 0.25
-"""The pause before a refused question is asked again."""
+"""The seconds to wait before retrying a query that the cluster has refused."""
 _TYPES: Final = {
     "html": "text/html; charset=utf-8",
     "css": "text/css; charset=utf-8",
@@ -57,7 +59,7 @@ Ask = Callable[[dict[str, Any]], Awaitable[Any]]
 
 
 class Pages:
-    """Answers the browser."""
+    """The HTTP handlers of the dashboard."""
 
     def __init__(self, console: Console, door: Door) -> None:
         self._console: Final = console
@@ -108,8 +110,9 @@ class Pages:
         return _Stream(self._news(caller), 200, HEADERS, "text/event-stream")
 
     async def _news(self, caller: Caller) -> AsyncGenerator[bytes, None]:
-        """Server-sent events: first everything, then what has changed. They end with the right to read."""
-        with self._console.viewing() as viewer, suppress(Denied):  # The page asks again, and learns why.
+        """Yields server-sent events: first the complete state, then each change. The stream ends when the
+        caller loses the right to read."""
+        with self._console.viewing() as viewer, suppress(Denied):  # The page reconnects, and then learns why.
             yield b": quorate\n\n"
             while True:
                 with self._door.gate.kept(caller, READING):
@@ -124,7 +127,8 @@ class Pages:
         if ask is None:
             return _UNKNOWN
         try:
-            # The question runs with the node's own rights, so the caller's must last until the answer.
+            # The query runs with the node's own rights, so check that the caller keeps its right until the
+            # answer.
             with self._door.gate.kept(caller, READING):
                 answer = await _answer(ask, dict(request.query_params))
             self._door.gate.require(caller, READING)
@@ -152,7 +156,8 @@ class Pages:
         return await _answer(act, arguments)
 
     async def _admit(self, request: Request, *, changes: bool = False) -> Caller | Response:
-        """The caller, or the refusal of a request that is not permitted or comes from another site's page."""
+        """Authorizes a request, and returns its caller. Returns an error response instead if the request is
+        not permitted, or comes from another site's page."""
         origin, site = request.headers.get("origin"), request.headers.get("sec-fetch-site")
         own = f"{request.url.scheme}://{request.headers.get('host', '')}"
         if (origin is not None and origin.lower() != own.lower()) or (changes and origin is None):
@@ -166,16 +171,16 @@ class Pages:
 
 
 class _Stream(StreamingResponse):
-    """Ends its source when the client has gone."""
+    """A streaming response that closes its generator when the client disconnects."""
 
     async def stream_response(self, send: Any) -> None:
-        """Sends everything."""
+        """Sends the response, and closes the body's generator afterwards, even on an error."""
         async with aclosing(cast(AsyncGenerator[bytes, None], self.body_iterator)):
             await super().stream_response(send)
 
 
 async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
-    """Raises only the first error of a question that asks several groups at once."""
+    """Runs a query once. If it asks several groups concurrently and fails, only the first error is raised."""
     try:
         return await ask(arguments)
     except* (WrongQuestion, QuorateError) as errors:
@@ -186,11 +191,12 @@ async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
 
 
 async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
-    """Asks again while the cluster refuses without an effect, as a group does between two leaders."""
+    """Runs a query, and returns its result or error as a JSON response. Retries while the cluster refuses it
+    without effect, as a group does during a leader change."""
     with trio.move_on_after(QUESTION_S) as limit:
         try:
             return _json(await retry_refused(lambda: _ask_once(ask, arguments), _RETRY_S, limit.deadline))
-        except (WrongQuestion, TooLarge, ProtocolError) as error:  # The last is a node's "bad request".
+        except (WrongQuestion, TooLarge, ProtocolError) as error:  # ProtocolError: a node's "bad request".
             return _json({"error": str(error)}, 400)
         except QuorateError as error:
             return _json({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)

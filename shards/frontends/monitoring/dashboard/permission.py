@@ -15,7 +15,7 @@ from quorate.shards.frontends.gate.gate import Denied, Need
 from quorate.shards.replica.system.access import RIGHTS, Right
 
 VISIT: Final = "quorate.visit"
-"""Where a request's scope has its connection."""
+"""The key under which a request's ASGI scope holds the ``Visit`` of its connection."""
 READING: Final = Need("dashboard", Right.READ)
 CHANGING: Final = Need("dashboard change", Right.ADMIN)
 _BAD_TOKEN: Final = "This token is not valid."
@@ -26,13 +26,14 @@ class Refusal(NamedTuple):
     """Why a request is refused."""
 
     status: int
-    """401 if a token may help, 503 if another node may, otherwise 403."""
+    """The HTTP status: 401 if a token may help, 503 if another node may serve the request, otherwise 403."""
     text: str
 
 
 async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
-    """The caller, or the reason for a refusal. The gate decides once access control is on. Before, every
-    program that reaches the port may read, and changes need a certificate or a program on this host."""
+    """Authorizes a dashboard request, and returns its caller or a refusal. With access control on, the gate
+    decides. With it off, every program that reaches the port may read, and changes need a certificate or a
+    program on this host."""
     visit: Visit = request.scope[VISIT]
     gate, header = door.gate, request.headers.get("authorization", "")
     token = token_in(header.encode("latin-1"))
@@ -40,7 +41,7 @@ async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
     try:
         caller = await gate.identify(visit.shown, token)
         gate.require(caller, need)
-        door.admit(visit, caller, lambda denial: None)  # A stream has a pass of its own.
+        door.admit(visit, caller, lambda denial: None)  # Streams watch for revocation themselves.
     except Denied as denied:
         return refusal_of(denied.denial, need, caller)
     if header and not caller.token:  # The gate ignores a wrong token while access control is off.
@@ -52,7 +53,7 @@ async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
 
 
 def refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
-    """A denial of the gate, for a person in a browser."""
+    """Converts a denial by the gate to an HTTP status and a message for a person in a browser."""
     if denial.cause == Cause.RIGHT:
         text = f"This needs the right {RIGHTS[need.right]} for everything, which {caller.user} does not have."
         return Refusal(403 if need.right == Right.ADMIN else 401, text)
@@ -64,7 +65,8 @@ def refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
 
 
 def _objection(request: Request, caller: Caller) -> str:
-    """Why the client may not change anything in a cluster without access control; empty if it may."""
+    """Returns why the client may not make changes in a cluster without access control, or an empty string if
+    it may."""
     if caller.user:
         return ""
     host = numeric_address(caller.address)

@@ -1,4 +1,4 @@
-"""Questions about single primitives, sessions and slots, and the changes that the dashboard can make."""
+"""The dashboard's queries about single primitives, sessions and slots, and the changes that it can make."""
 
 from __future__ import annotations
 
@@ -36,15 +36,17 @@ DEAD_LETTERS_MAX: Final = 100
 SESSIONS_MAX: Final = 500
 PARTITIONS_ASKED_MAX: Final = 64
 _DIGITS_MAX: Final = 18
-"""Of a number in a question, which must fit into 64 bits."""
+"""The maximum number of digits of a number in a query, so that it fits into 64 bits."""
 
 
 class WrongQuestion(Exception):
-    """The question lacks something, or asks for something that does not exist."""
+    """Raised when a dashboard query lacks an argument, has an invalid one, or asks for something that does
+    not exist."""
 
 
 class Questions:
-    """Each method takes the arguments of a request, and returns plain values."""
+    """Implements the dashboard's queries and changes. Each method takes a request's arguments, and returns
+    values that can be encoded as JSON."""
 
     def __init__(self, client: Callable[[], Awaitable[Client]], ids: SessionIds) -> None:
         """``client`` returns a client of the node."""
@@ -52,7 +54,8 @@ class Questions:
         self._ids: Final = ids
 
     async def primitives(self, arguments: Mapping[str, object]) -> object:
-        """The first names of ``namespace`` that begin with ``prefix`` and have the type ``type``."""
+        """Lists the first primitives in the argument ``namespace`` whose names begin with ``prefix`` and
+        whose type is ``type``."""
         client = await self._client()
         found = []
         try:
@@ -70,7 +73,8 @@ class Questions:
         return {"names": found[:NAMES_MAX], "more": len(found) > NAMES_MAX, "types": sorted(names().values())}
 
     async def primitive(self, arguments: Mapping[str, object]) -> object:
-        """``namespace`` and ``name``: the primitive, who holds it and who waits."""
+        """Describes the primitive given by the arguments ``namespace`` and ``name``, including the sessions
+        that hold it or wait for it."""
         client, answer = await self._client(), await self._describe(arguments)
         if answer is None:
             return {"found": False}
@@ -91,7 +95,8 @@ class Questions:
         }
 
     async def queues(self, arguments: Mapping[str, object]) -> object:
-        """The most urgent work queues, queues and consumers that have ``part`` in their namespace or name."""
+        """Lists the most urgent work queues, queues and consumers whose namespace or name contains the
+        argument ``part``."""
         client, part, survey = await self._client(), _text(arguments, "part"), Survey(NAMES_MAX)
         groups = set((await client.shard_map()).owners)
         survey.unread_groups, places = len(groups), trio.CapacityLimiter(GROUPS_AT_ONCE)
@@ -103,7 +108,7 @@ class Questions:
                     try:
                         page = await client.admin("queues", group, start)
                     except (Unavailable, Overloaded):
-                        return  # The page says how many groups it lacks.
+                        return  # The dashboard shows how many groups were not read.
                     for kind in ("work_queues", "queues", "consumers"):
                         page[kind] = [
                             one for one in page[kind] if part in f"{one['namespace']}/{one['name']}"
@@ -124,7 +129,8 @@ class Questions:
         }
 
     async def queue(self, arguments: Mapping[str, object]) -> object:
-        """``namespace`` and ``name``: a work queue's counts, running tasks and dead letters. No values."""
+        """Returns the counts, running tasks and dead letters of the work queue given by the arguments
+        ``namespace`` and ``name``. Task values are left out."""
         client, answer = await self._client(), await self._describe(arguments)
         if answer is None or answer["type"] != WorkQueue.NAME:
             return {"found": False}
@@ -162,19 +168,21 @@ class Questions:
         return answer
 
     async def group(self, arguments: Mapping[str, object]) -> object:
-        """``group``: what its leader says about it."""
+        """Returns the leader's description of the group whose number is the argument ``group``."""
         number = _text(arguments, "group")
         if not number.isascii() or not number.isdigit() or len(number) > _DIGITS_MAX:
             raise WrongQuestion(f"{number!r} is not the number of a group")
         return await (await self._client()).admin("group", int(number))
 
     async def slots(self, arguments: Mapping[str, object]) -> list[list[int]]:
-        """The map of the slots: how many follow one another in the same group, and the group."""
+        """Returns the slot map, run-length encoded: [number of consecutive slots, their group] for each
+        run."""
         shard_map = await (await self._client()).shard_map()
         return [[sum(1 for _ in run), int(group)] for group, run in groupby(shard_map.owners)]
 
     async def sessions(self, arguments: Mapping[str, object]) -> object:
-        """``id``: the beginning of session ids. Some sessions, those that hold the most first."""
+        """Lists the sessions whose ids begin with the argument ``id``, up to a limit. Sessions with the most
+        holdings come first."""
         client = await self._client()
         found: list[Registration] = []
         is_whole = True
@@ -189,7 +197,8 @@ class Questions:
         return {"sessions": sessions, "more": not is_whole, "clients": clients}
 
     async def session(self, arguments: Mapping[str, object]) -> object:
-        """``id``: a session, and the primitives that it holds or waits for."""
+        """Describes the session given by the argument ``id``, and the primitives that it holds or waits
+        for."""
         client = await self._client()
         session = await self._ids.whole(client, _session(arguments))
         if session is None:
@@ -215,7 +224,8 @@ class Questions:
         }
 
     async def clients(self, arguments: Mapping[str, object]) -> dict[str, SessionClient]:
-        """``ids``, parted by commas: what the clients of these sessions call themselves."""
+        """Returns the self-reported identity of the client of each session in the comma-separated argument
+        ``ids``."""
         ids = [_session({"id": one}) for one in _text(arguments, "ids").split(",") if one]
         return await clients_of(await self._client(), self._ids, ids)
 
@@ -225,19 +235,20 @@ class Questions:
     # --- Changes: with the caller's own rights --------------------------------------------------------
 
     async def move_leader(self, client: Client, arguments: Mapping[str, object]) -> object:
-        """``group`` and ``node``, both numbers: waits until that node leads."""
+        """Moves the leadership of the argument ``group`` to ``node``, both given as numbers, and waits until
+        that node leads."""
         group, node = _number(arguments, "group"), _number(arguments, "node")
         return {"moved": await move_leadership(client, client.admin, group, node)}
 
     async def move_slots(self, client: Client, arguments: Mapping[str, object]) -> object:
-        """``first``, ``last`` and ``group``: begins to move these slots there."""
+        """Starts moving the slots from the argument ``first`` to ``last`` to the group ``group``."""
         first, last = _number(arguments, "first"), _number(arguments, "last")
         if not first <= last < SLOTS:
             raise WrongQuestion(f"{first}-{last} are no slots: they go from 0 to {SLOTS - 1}")
         return await client.admin("slot-move", _number(arguments, "group"), first, last)
 
     async def end_session(self, client: Client, arguments: Mapping[str, object]) -> object:
-        """``id``: ends a session."""
+        """Ends the session given by the argument ``id``."""
         session = await self._ids.whole(await self._client(), _session(arguments))
         return {"groups": [] if session is None else await client.admin("session-end", session)}
 
