@@ -1,14 +1,14 @@
 """Assigns slots to groups: shares are even, and few slots move.
 
-Each group gets an equal quota of slots. Slots without an owner go in turns to the groups below their quota.
-What those still lack comes from the groups above theirs, taken at even distances around the ring. So no group
-is more than one slot above the average, and no slot moves without need.
+Each group gets an equal quota of slots. Slots without an owner go round-robin to the groups below their
+quota. If those groups still lack slots, they take them from the groups above their quota, evenly spaced
+around the ring. So no group is more than one slot above the average, and no slot moves without need.
 
 A partitioned primitive has its partitions in consecutive slots (:func:`router.slots.slot_of_partition`),
 which this spreads over as many groups as possible. The spread is exact at first and after the number of
 groups doubles. After single groups came and went, some groups hold several partitions and some none. If a
 hash chose the owners, 6 of 16 groups would have none of 16 partitions. A map would then need several times as
-many partitions to use all groups, and fewer calls of a moment would share a record.
+many partitions to use all groups, and fewer concurrent calls would be batched in one record.
 
 The result depends only on the arguments, so it is the same on every host.
 """
@@ -21,12 +21,12 @@ from typing import Final
 from quorate.primitives.wire.ids import GroupId
 
 STEPS_A_SLOT: Final = 16
-"""The search for slots at even distances gives up after this many steps."""
+"""The search for evenly spaced slots to move gives up after this many steps per slot in the table."""
 
 
 def quotas(groups: Iterable[GroupId], slots: int, owned: dict[GroupId, int]) -> dict[GroupId, int]:
-    """The share of each group; the sum is ``slots``. If they cannot be equal, the groups that own most get
-    one more, so that fewer slots move."""
+    """Returns how many slots each group should own; the sum is ``slots``. If the quotas cannot be equal, the
+    groups that now own the most slots get one more, so that fewer slots move."""
     order = sorted(groups, key=lambda group: (-owned.get(group, 0), group))
     share, rest = divmod(slots, len(order))
     return {group: share + (at < rest) for at, group in enumerate(order)}
@@ -35,7 +35,7 @@ def quotas(groups: Iterable[GroupId], slots: int, owned: dict[GroupId, int]) -> 
 def rebalance(table: Sequence[int | None], groups: Iterable[GroupId]) -> list[GroupId]:
     """Returns the owner of each slot once ``groups`` (at least one id) share the slots evenly.
 
-    ``table`` has the present owner of each slot, or None. Owners that are not in ``groups`` lose their slots.
+    ``table`` has the current owner of each slot, or None. Owners that are not in ``groups`` lose their slots.
 
     Raises ValueError if there are no groups or one is named twice.
     """
@@ -59,8 +59,8 @@ def rebalance(table: Sequence[int | None], groups: Iterable[GroupId]) -> list[Gr
 
 
 def _scattered(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[int]:
-    """The slots that groups above their quota give away, at even distances around the ring. Empty if that
-    takes too many steps, because slots of a group are adjacent."""
+    """Returns the slots that groups above their quota give away, evenly spaced around the ring. Returns an
+    empty list if the search takes too many steps, which happens when a group's slots are adjacent."""
     moves = sum(count for count in surplus.values() if count > 0)
     given = dict.fromkeys(surplus, 0)
     free = [True] * len(owners)
@@ -69,7 +69,8 @@ def _scattered(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[i
     for number in range(moves):
         at = number * len(owners) // moves
         while not free[at] or given[owners[at]] * moves >= surplus[owners[at]] * (number + 1):
-            at = (at + 1) % len(owners)  # The group's pace is even.
+            # Skip the slot if it is taken, or if its group has already given its share so far.
+            at = (at + 1) % len(owners)
             steps -= 1
             if steps < 0:
                 return []
@@ -80,7 +81,8 @@ def _scattered(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[i
 
 
 def _thinned(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[int]:
-    """The same for any table: each group gives away slots at even distances among its own."""
+    """Returns the slots that groups above their quota give away, evenly spaced among each group's own slots.
+    This is the fallback that works for any table."""
     owned: dict[GroupId, int] = {}
     for owner in owners:
         owned[owner] = owned.get(owner, 0) + 1
@@ -96,7 +98,8 @@ def _thinned(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[int
 
 
 def _turns(lacking: dict[GroupId, int]) -> Iterator[GroupId]:
-    """Yields the groups that lack slots in turns, and counts what each one gets."""
+    """Yields the groups that lack slots, round-robin. Each yield lowers that group's count in ``lacking`` by
+    one."""
     takers = [group for group, count in lacking.items() if count > 0]
     while takers:
         for group in takers:

@@ -1,7 +1,7 @@
 """A connection between two ends in one process. It carries the same frames as a socket.
 
-Data sent by one end waits in the other's inbox until a task takes it, unless that end is watched. Both ends
-belong to tasks of one event loop.
+Data sent by one end waits in the other end's inbox until a task receives it. An end that is watched passes
+the data to its callback at once. Both ends belong to tasks of one event loop.
 """
 
 from __future__ import annotations
@@ -19,9 +19,10 @@ from quorate.router.links.link import RECEIVE_BYTES, LinkLost
 
 @uninterrupted
 class MemoryLink:
-    """One end, made by :func:`memory_pair`; implements :class:`~quorate.router.links.link.ByteLink`.
+    """One end of an in-process connection, made by :func:`memory_pair`. Implements
+    :class:`~quorate.router.links.link.ByteLink`.
 
-    After an end was closed, the other can still receive what it sent before.
+    After an end was closed, the other end can still receive the data that was sent before the close.
     """
 
     __slots__ = (
@@ -41,7 +42,7 @@ class MemoryLink:
 
     def __init__(self, queue_bytes_max: int) -> None:
         self.queue_bytes_max: Final = queue_bytes_max
-        """How much data may wait at the other end."""
+        """The maximum number of sent bytes that may wait unread at the other end."""
         self._other: MemoryLink = self
         self._inbox: deque[bytes] = deque()
         self._inbox_bytes = 0
@@ -97,16 +98,16 @@ class MemoryLink:
             pass
 
     def watch(self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]) -> bool:
-        """Does the work of :meth:`receive_into` without a task; see
-        :class:`~quorate.router.links.link.ByteLink`. What the other end sends is taken before its
-        :meth:`send` returns, unless that is called by ``take``.
+        """Passes incoming data to ``take``, like :meth:`receive_into` but without a task; see
+        :class:`~quorate.router.links.link.ByteLink`. ``take`` runs before the other end's :meth:`send`
+        returns, unless ``take`` itself has called that :meth:`send`.
         """
         self._watcher, self._ended = take, ended
         self._pass_on()
         return True
 
     def _pass_on(self) -> None:
-        """Passes on what has come, if the link is watched."""
+        """Passes the received data to the callback of :meth:`watch`, if there is one."""
         while self._watcher is not None and not self._is_taking:
             if self._lost is None and not self._inbox:
                 if self._other._lost is None and not self._other._finishing:
@@ -132,8 +133,8 @@ class MemoryLink:
             ended(error)
 
     def _take(self) -> bytes:
-        """Takes the first pieces of the inbox, no more than a socket would give at a time, so that other
-        tasks get a turn."""
+        """Removes and returns data from the front of the inbox. It joins no more chunks than one socket read
+        would return, so that other tasks get a turn."""
         inbox = self._inbox
         data = inbox.popleft()
         if inbox:
@@ -150,7 +151,8 @@ class MemoryLink:
         return data
 
     async def run(self) -> None:
-        """Waits until the link is lost. There is nothing else to do."""
+        """Waits until the link is lost. Unlike a socket link, a memory link needs no task to move its
+        data."""
         while self._lost is None:
             if self._finishing and not self.queued_bytes:
                 self._lose("closed")

@@ -45,7 +45,7 @@ class TlsTransfer:
         self.wait_writable: Final = transfer.wait_writable
 
     def wait_readable(self, descriptor: int, /) -> Coroutine[Any, Any, None]:
-        # Clients wait for each packet, so this is not a coroutine around another one.
+        # Clients call this for every packet, so it returns the inner coroutine to save the cost of a wrapper.
         return self._let_others_run() if self._records.has_early else self._transfer.wait_readable(descriptor)
 
     @staticmethod
@@ -62,9 +62,9 @@ async def secure(
     accepts_tokens: bool = False,
     is_for_etcd: bool = False,
 ) -> TlsTransfer:
-    """Shakes hands with the other end of ``stream``; see :class:`TlsSession` for the arguments. Returns what
-    a link needs to use it. Raises ``OSError``, with the reason in plain words as ``strerror``, and leaves the
-    stream open. May be cancelled."""
+    """Performs the TLS handshake on ``stream``; see :class:`TlsSession` for the arguments. Returns the
+    :class:`TlsTransfer` through which a link reads and writes the stream. Raises ``OSError``, with the reason
+    in plain words as ``strerror``, and leaves the stream open. May be cancelled."""
     session = TlsSession(credentials, host, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd)
     descriptor = stream.socket.fileno()
     data = b""
@@ -80,7 +80,7 @@ async def secure(
                 raise TlsFailed(CLOSED_EARLY)
     except TlsFailed as failure:
         if failure.reply:
-            with suppress(OSError):  # The other end may not wait for the reason.
+            with suppress(OSError):  # The other end may have closed without waiting for our TLS alert.
                 await _send(transfer, descriptor, failure.reply)
         raise
 
@@ -88,8 +88,8 @@ async def secure(
 async def dial_secured(
     dial: Callable[[], Awaitable[S]], transfer: Transfer, credentials: Credentials | None, host: str
 ) -> tuple[S, Transfer]:
-    """Connects to ``host`` by ``dial``, with TLS if there are ``credentials``. Returns the stream, and what
-    moves the bytes of a link over it. Raises ``OSError`` with a readable ``strerror``."""
+    """Connects to ``host`` by ``dial``, with TLS if there are ``credentials``. Returns the stream, and the
+    ``Transfer`` through which a link reads and writes it. Raises ``OSError`` with a readable ``strerror``."""
     stream = await dial()
     if credentials is None:
         return stream, transfer
@@ -113,16 +113,16 @@ async def accept_secured(
     accepts_tokens: bool = False,
     is_for_etcd: bool = False,
 ) -> Transfer:
-    """Shakes hands with a program that has connected, within ``limit_s``. Returns what moves the bytes of a
-    link. ``check`` says why it refuses a certificate, and ``refused`` makes a frame that tells
-    the other end why. See :class:`TlsSession` for the last two arguments. If the connection is refused or
-    lost, closes it and raises ``OSError``."""
+    """Performs the server's side of the TLS handshake within ``limit_s``. Returns the ``Transfer`` through
+    which a link reads and writes the stream. ``check`` returns the reason to refuse a certificate, or None.
+    ``refused`` encodes such a reason as a frame for the other end. See :class:`TlsSession` for the last two
+    arguments. If the connection is refused or lost, closes it and raises ``OSError``."""
     try:
         with trio.move_on_after(limit_s):
             first = await stream.socket.recv(1, trio.socket.MSG_PEEK)
             if first != _HANDSHAKE_RECORD:
                 if not first or credentials.allows_plaintext:
-                    return transfer  # After the end of the stream, the link finds that nothing follows.
+                    return transfer  # If the stream has ended, the link notices that at its first read.
                 await _send(transfer, stream.socket.fileno(), refused(NEEDS_TLS))
                 raise NotTls("it does not use TLS")
             secured = await secure(
@@ -147,8 +147,8 @@ async def accept_secured(
 
 
 async def see_off(stream: Any, transfer: Transfer) -> None:
-    """Ends a refused connection so that the other end can read why. If it were closed while something is
-    unread, the system would drop what was sent."""
+    """Shuts down writing on a refused connection and discards its input, so that the other end can read the
+    refusal. Closing a socket with unread input would make the system drop the data that we sent."""
     descriptor = stream.socket.fileno()
     with suppress(OSError, trio.ClosedResourceError), trio.move_on_after(LINGER_S):
         stream.socket.shutdown(trio.socket.SHUT_WR)

@@ -1,7 +1,7 @@
 """The client's side of one attempt at a transaction across groups; see ``primitives/host/two_phase/``.
 
 The session runs the attempt, not the caller's task. So after a cancellation it still ends its reservations
-at once, and gives back what it was granted.
+at once, and releases its grants, such as locks.
 
 The invariant: a FINISH carries the attempt's true outcome. The attempt is aborted only if its COMMIT was
 never sent, or was refused. If the outcome is unknown, the client sends no FINISH, and the nodes resolve it.
@@ -26,10 +26,11 @@ from quorate.router.session.waits import GroupWaits
 _TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
 _DONE: Final = Answer(Code.OK, Revision(0), b"")
 CROWDED_MS: Final = 1000
-"""How long a slot counts as crowded, and the longest pause for it."""
+"""How long a slot counts as crowded after a caller gave up waiting there. It is also the longest pause before
+a new attempt in such a slot."""
 PATIENCE_MS: Final = 1000
-"""How long an attempt that has reservations waits for the next. With a leader's ``STALE_US``, that stays
-below their ``DEADLINE_MS``."""
+"""How long an attempt that holds reservations waits for its next PREPARE. This time plus the leader's
+``STALE_US`` stays below ``DEADLINE_MS``, after which the reservations expire."""
 
 
 class State(Enum):
@@ -64,33 +65,36 @@ def _may_have_applied(call: Call) -> bool:
 class CrowdedSlots:
     """The slots in which a caller has just given up waiting. New attempts there begin after a random pause.
 
-    If callers have equal timeouts, the first in a long line is always about to give up, so none would commit.
-    The pauses mix their order."""
+    If callers have equal timeouts, the first caller in a long queue is always about to time out, so no
+    attempt would commit. The pauses shuffle the callers' order."""
 
     __slots__ = ("_waits",)
 
     def __init__(self) -> None:
         self._waits: Final[dict[int, tuple[int, int]]] = {}
-        """By slot: when the longest recent such wait began and ended."""
+        """By slot: the start and end times of the longest recent wait that a caller gave up."""
 
     def _waited_ms(self, now_ms: int, slot: int) -> int:
         since_ms, until_ms = self._waits.get(slot, (0, 0))
         return until_ms - since_ms if now_ms < until_ms + CROWDED_MS else 0
 
     def note(self, slot: int, since_ms: int, now_ms: int) -> None:
-        """A shorter wait changes nothing. Otherwise the timeouts that the pauses cause could prolong them."""
+        """Records that a caller gave up waiting in ``slot``, unless a longer recent wait is already recorded.
+        Otherwise the timeouts that the pauses cause could prolong the pauses."""
         if now_ms - since_ms >= self._waited_ms(now_ms, slot):
             self._waits[slot] = since_ms, now_ms
 
     def pause_ms(self, now_ms: int, shares: list[Share]) -> int:
-        """Returns the longest pause for an attempt with these shares."""
+        """Returns the upper bound of the random pause before a new attempt on the slots of ``shares``."""
         if not self._waits or not shares:
             return 0
         return min(max([self._waited_ms(now_ms, share.slot) for share in shares]), CROWDED_MS)
 
 
 class Coordinator:
-    """Sends each share to its slot. The last share decides."""
+    """Runs one attempt at a transaction across groups, as a two-phase commit. Each share holds the steps for
+    one slot. All shares but the last are sent as PREPAREs; the last is the COMMIT, which decides the
+    outcome."""
 
     __slots__ = (
         "_commands",
@@ -124,17 +128,19 @@ class Coordinator:
         self.call: Final = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.COMMIT, NO_ARGUMENTS, b"")
         """The caller waits for this call, which is never sent."""
         self.answers: Final[list[Answer]] = []
-        """One for each share, up to the first that is not OK. The code WITHDRAWN asks for a new attempt."""
+        """The answer to each share, up to the first that is not OK. The code WITHDRAWN asks for a new
+        attempt."""
         self._ticket: list[int] = []
         """The attempt's number, and the deciding slot's epoch and revision."""
         self._commands: Final[list[Call]] = []
         self._sent_ms = 0
-        """When the last of these was started."""
+        """When the last command in ``_commands`` was started."""
         self._finishing: Final[dict[Call, int]] = {}
-        """The FINISHes under way, each with the index of its share."""
+        """The FINISHes in progress, each with the index of its share."""
         self._withdrawals = 0
         self._ending: Call | None = None
-        """After a cancellation: the call that ends when nothing is left behind."""
+        """After a cancellation: a call that finishes once the attempt has released all its reservations and
+        grants."""
         self._error: Exception | None = None
         self._state = State.PREPARING
         self._outcome = Outcome.UNKNOWN
@@ -153,7 +159,8 @@ class Coordinator:
         return self._outcome is Outcome.COMMITTED
 
     def start(self, now_ms: int, number: int, group: GroupId) -> None:
-        """``group`` owns the deciding slot. Raises Overloaded if too many calls are under way."""
+        """Starts the attempt. ``group`` owns the slot that decides the outcome. Raises Overloaded if too many
+        calls are in progress."""
         dispatcher, slot = self._dispatcher, self._shares[-1].slot
         dispatcher.count(dispatcher.admit(self.call))
         self.call.attempt, self.call.deferred = self, True
@@ -192,11 +199,12 @@ class Coordinator:
         self._dispatcher.start(now_ms, call)
 
     def on_sending(self, now_ms: int, call: Call) -> None:
-        """Gives the attempt up if it has reservations, and its next PREPARE has waited for long.
+        """Aborts the attempt if it holds reservations and its next PREPARE has waited too long.
 
-        Otherwise the reservations would expire in a long line, and the attempt would still take its turn.
-        Then every turn goes to an attempt that cannot commit, and the line never gets shorter. A leader
-        returns each PREPARE that has waited for long, so none gets its turn without passing here."""
+        Otherwise the reservations would expire in a long queue, and the attempt would still take its turn.
+        Then every turn goes to an attempt that cannot commit, and the queue never gets shorter. A leader
+        sends back each PREPARE that has waited too long, so every such PREPARE is resent, and checked here,
+        before its turn."""
         if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > PATIENCE_MS:
             call.refusal = call.refusal or _TRY_AGAIN
 
@@ -237,7 +245,7 @@ class Coordinator:
             self._conclude(now_ms, Outcome.ABORTED, at + 1 if _may_have_applied(call) else at)
 
     def _conclude(self, now_ms: int, outcome: Outcome, prepared: int) -> None:
-        """Tells the outcome to the first ``prepared`` slots."""
+        """Records the outcome, and sends it in a FINISH to the first ``prepared`` slots."""
         self._outcome = outcome
         for at in range(prepared):
             self._finish(now_ms, at)
@@ -284,7 +292,8 @@ class Coordinator:
                 self._collect(call)
 
     def _give_back(self) -> None:
-        """A group applies a withdrawal only after FINISH, so the outcome need not be known."""
+        """Withdraws each command that may have acquired a grant. A group applies a withdrawal only after
+        FINISH, so the attempt's outcome need not be known."""
         for at, call in enumerate(self._commands):
             withdrawal = self._withdraw(call) if call.is_kept and self._shares[at].grants else None
             if withdrawal is not None and not withdrawal.done:
@@ -293,8 +302,8 @@ class Coordinator:
             self._collect(call)
 
     def withdraw(self) -> Call:
-        """Gives back the grants, now or when the attempt ends, because no caller gets them. Returns a call
-        that ends with that. May be repeated."""
+        """Releases the attempt's grants, now or when the attempt ends, because no caller will receive them.
+        Returns a call that finishes once they are released. Safe to call more than once."""
         ending = self._ending
         if ending is None:
             ending = self._ending = self._dispatcher.count(_no_op())
@@ -304,7 +313,8 @@ class Coordinator:
         return ending
 
     def cancel(self, now_ms: int, crowded: CrowdedSlots) -> Call:
-        """Like :meth:`withdraw`, and also gives the attempt up unless it is committed."""
+        """Aborts the attempt unless it is committed, and releases its grants. Returns a call that finishes
+        once they are released."""
         if self._state is State.PREPARING or self._state is State.COMMITTING:
             crowded.note(self._commands[-1].slot, self._sent_ms, now_ms)
             self._call_off(now_ms, self._commands[-1])
@@ -320,8 +330,10 @@ class Coordinator:
             call.queue.cancel(call)
             self._dispatcher.context.finish(call, _TRY_AGAIN)
             return
-        call.refusal = _TRY_AGAIN  # Later copies are CANCELs, whose answer tells the outcome.
-        if call.deferred:  # It may wait at the leader. Only an overdue plain command leads to a later copy.
+        call.refusal = _TRY_AGAIN  # Retries are now sent as CANCELs, whose answer reports the outcome.
+        # A deferred command may wait at the leader. Send a no-op after it, because only an overdue plain
+        # command triggers a retry.
+        if call.deferred:
             follower = _no_op()
             follower.slot = call.slot
             self._dispatcher.start(now_ms, follower)
@@ -332,8 +344,9 @@ class Coordinator:
 
 
 def restart_attempts(dispatcher: Dispatcher) -> None:
-    """Gives up the attempts whose next command is unsent, so that their callers make new ones. A restore or a
-    recovery has dropped their reservations, and a COMMIT would apply only its own steps."""
+    """Aborts the attempts whose next command is unsent, so that their callers start new attempts. A restore
+    or a recovery has dropped their reservations, so their COMMIT would apply only a part of the
+    transaction."""
     for call in dispatcher.commands():
         if isinstance(call.owner, Coordinator) and call.type == Type.CATALOG and call.queue is not None:
             call.queue.cancel(call)

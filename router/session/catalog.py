@@ -40,7 +40,7 @@ class CatalogRequests:
         ``CatalogOp.TRANSACT``.
 
         ``grants`` says that a step acquires a grant, which the client must give back if the caller is
-        cancelled. Raises Overloaded if too many calls are under way.
+        cancelled. Raises Overloaded if too many calls are in progress.
         """
         call = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.TRANSACT, NO_ARGUMENTS, body)
         call.slot, call.deferred, call.is_alone, call.token = SlotId(slot), grants, True, token
@@ -50,7 +50,7 @@ class CatalogRequests:
         """Starts a command about the deletion of a partition in which the client holds grants.
 
         ``op`` is ``SessionOp.ATTEND``, which waits until a deletion begins, or ``LET_GO``, which releases the
-        grants so that the deletion can finish. Raises Overloaded if too many calls are under way.
+        grants so that the deletion can finish. Raises Overloaded if too many calls are in progress.
         """
         call = Call(CallKind.COMMAND, Type.SESSION, op, NO_ARGUMENTS, b"")
         call.slot, call.primitive, call.partition = SlotId(slot), primitive, partition
@@ -88,8 +88,8 @@ class CatalogRequests:
         return self._dispatcher.start(now_ms, call)
 
     def probe(self, now_ms: int, slot: int) -> Call:
-        """Starts a query that only a leader of the slot's group answers, and only with a quorum. It asks for
-        an id that no primitive has, which every user may do."""
+        """Starts a query that only a leader of the slot's group answers, and only with a quorum. The query
+        looks up an id that no primitive has, so it needs no permission."""
         call = self._made(CallKind.QUERY, CatalogOp.LOOKUP_ID, [INT_MAX], None)
         call.slot = SlotId(slot)
         return self._dispatcher.start(now_ms, call)

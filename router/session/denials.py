@@ -11,8 +11,8 @@ from typing import Final
 from quorate.primitives.errors import AWAITS_TOKEN, OutcomeUnknown, PermissionDenied, QuorateError, Retry
 
 CHANGE_MS: Final = 3000
-"""How long a client that was served waits for a valid token or certificate in its files. Nodes close open
-connections within 5 s after a right was removed."""
+"""How long a previously accepted client waits for a valid token or certificate to appear in its files. Nodes
+close open connections within 5 s after a permission is revoked."""
 
 
 class FinalDenial(PermissionDenied):
@@ -45,10 +45,11 @@ class Denials:
         self._files: Final = files
         self._has_token: Final = has_token
         self._since_ms: int | None = None
-        """When the cluster began to refuse the client; None while it serves it."""
+        """When the cluster began to refuse the client; None while it accepts the client."""
         self._was_served = False
         self.lasting = ""
-        """Why calls fail until the token's file has a valid one; empty while they do not."""
+        """The error text with which calls fail until the token file holds a valid token; empty while the
+        client is accepted."""
 
     def served(self) -> None:
         """Records that a node has accepted the client's credentials, which ends the current period of

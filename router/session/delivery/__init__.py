@@ -1,4 +1,5 @@
-"""Delivers calls to groups. These modules open with a theory of operation, and name the node's side of it:
+"""Delivers calls to groups. These modules begin with an explanation of their protocol, and point to the
+node's side of it:
 
 - ``registrations.py``: why a command takes effect once, however often the client sends it. Start here
 - ``joins.py``: why that still holds when a slot moves; ``former_moves.py``: slot moves below feature level 8

@@ -1,24 +1,25 @@
-"""How a client follows slots in a cluster below feature level 8, whose groups know no JOIN.
+"""How a client follows slots in a cluster below feature level 8, whose groups do not support JOIN.
 
 Read ``joins.py`` first. In this module a *number* is always a session number, which a group gives to a
 registration. Commands have *sequences*.
 
-Without JOIN, the client names its row in a slot by the session number under which it began that row. After a
-move, the slot's commands go on under that number, and the client renews the row's lease separately: see
-:class:`MovedRegistration`. Once the slot is idle, the client lets the row expire, and uses its own
-registration with the target.
+Without JOIN, the client identifies its row (its deduplication table) in a slot by the session number under
+which it began that row. After a move, the slot's commands continue under that number, and the client renews
+the row's lease separately: see :class:`MovedRegistration`. Once the slot is idle, the client lets the row
+expire, and uses its own registration with the target group.
 
 The trap is that a session number can occur twice in one slot: the slot returns to its first group, or two
 groups give out the same number. The client would begin at sequence 1 again. If the old row is still there,
-the group takes that command for a repetition, and never applies it. So the client remembers the numbers that
+the group takes that command for a retry, and never applies it. So the client remembers the numbers that
 it has used in each slot. Before it reuses one, it sends a *probe*, a no-op with sequence 1:
 
 - OK at a later revision than any old answer: the old row has expired. The commands follow from sequence 2.
 - An old revision, or ``FORGOTTEN``: the old row has answered. The client gives up the number, and so loses
-  what it holds in the group. It registers again.
+  its grants in the group. It registers again.
 
-To make that rare, the client keeps a moved row alive while the source still has holds under the same number;
-see :meth:`MovedRegistration.is_wanted`. ``tests/models/former_moved_lease.py`` has the rules for the lease.
+To make that rare, the client keeps a moved row alive while the source group still has grants under the same
+number; see :meth:`MovedRegistration.is_wanted`. ``tests/models/former_moved_lease.py`` has the rules for the
+lease.
 """
 
 from __future__ import annotations
@@ -101,7 +102,8 @@ class ProbingRegistration(Registration):
         if pipeline.has_sequences and not context.has_level_of_holds:
             is_idle = self.state is _READY and pipeline.is_idle and pipeline.has_row
             used = context.used_numbers.setdefault(pipeline.slot, {})
-            used.pop(self.number, None)  # It moves to the end, since the oldest is dropped first.
+            # Reinsert the number at the end, because the first entry is evicted first.
+            used.pop(self.number, None)
             used[self.number] = IdleRow(context.epoch(pipeline.slot), pipeline.revision) if is_idle else None
             if len(used) > USED_NUMBERS_MAX:
                 del used[next(iter(used))]
@@ -167,7 +169,8 @@ class MovedRegistration(ProbingRegistration):
             return
         pipeline = self.pipelines[slot] = previous.pipelines.pop(slot)
         previous.hold_back(slot)
-        if pipeline.has_sequences:  # There may be a row, even if no answer has shown it yet.
+        # The group may have a deduplication table for the slot, even if no answer has shown that yet.
+        if pipeline.has_sequences:
             self._wanted_until_ms = now_ms + self._context.settings.idle_ms
         if previous.state is _READY and previous.lease is not None:
             self.lease = previous.lease.successor(self.group)
@@ -184,7 +187,7 @@ class MovedRegistration(ProbingRegistration):
         The lease is kept for a while after the move, and then for as long as letting it expire could cost the
         client its grants in a group where it is registered under the same session number. If the slot came to
         that group with an abandoned deduplication table of that number, the client would have to register
-        anew to use the slot. That concerns the slot's previous group until the table has expired, and the
+        again to use the slot. That concerns the slot's previous group until the table has expired, and the
         groups of the registrations in ``barred_in`` even afterwards.
         """
         if now_ms < self._wanted_until_ms:
@@ -243,8 +246,9 @@ class MovedRegistration(ProbingRegistration):
         if not self._is_unknown or pipeline.has_row or not answer.revision:
             self._refused(pipeline, call, self._is_unknown or (call.sends == 1 and answer.revision > 0))
             return
-        # The slot has no row under this number, and the group refuses the other commands, too. Those of
-        # earlier epochs are refused everywhere. So the number is as good as unused, should the slot return.
+        # The slot has no deduplication table under this session number, so the group refuses the other
+        # commands too. Commands of earlier epochs are refused everywhere. So the number counts as unused if
+        # the slot returns.
         pipeline.forget_requests()
         for sent in (*pipeline.plain.values(), *pipeline.deferred.values()):
             self._refused(pipeline, sent, is_unapplied=True)
@@ -258,7 +262,7 @@ def _holds_or_waits(registration: Registration) -> bool:
 
 
 class FormerMoves:
-    """Follows slot moves below feature level 8. It has the client's own registration with a group, and the
+    """Follows slot moves below feature level 8. It holds the client's own registration with a group, and the
     registrations that arrived in that group with moved slots."""
 
     __slots__ = ("_context", "_pace", "moved_in", "own")
@@ -290,10 +294,11 @@ class FormerMoves:
     def take_over(self, now_ms: int, slot: int, previous: FormerMoves) -> list[Call]:
         """Takes over the client's commands and lease for a slot that moved here from the group of
         ``previous``. That is this group itself if the slot left and came back. Returns the commands that must
-        be routed and numbered anew, or an empty list if they keep their sequence numbers."""
+        be routed and renumbered, or an empty list if they keep their sequence numbers."""
         own, arrived = self.own, previous.moved_in.pop(slot, None)
         if arrived is None and previous.own.state is not _READY and previous.own.state is not _LAPSED:
-            return previous.own.remove(slot)  # No command has a sequence, so no row has to be found.
+            # No command has a sequence number yet, so there is no deduplication table to follow.
+            return previous.own.remove(slot)
         moved = self.moved_in[slot] = MovedRegistration(own.group, slot, self._context, self._pace)
         moved.inherit(now_ms, arrived or previous.own)
         if arrived is not None:
@@ -302,7 +307,7 @@ class FormerMoves:
             moved.barred_in.append(own)
             moved.is_shared = slot in moved.pipelines and not moved.pipelines[slot].has_row
         if moved.is_shared and own.state in (RegistrationState.REGISTERING, RegistrationState.LEAVING):
-            self.end_shared()  # A request that ends this session number is under way.
+            self.end_shared()  # A request that ends this session number is in flight.
         return []
 
     def end_shared(self) -> None:
@@ -323,7 +328,8 @@ class FormerMoves:
                 moved.is_surplus = moved.is_surplus or are_too_many
                 if (not moved.is_surplus and moved.is_wanted(now_ms)) or moved.is_in_use:
                     continue
-                # Under a number that the slot knows already, new commands would count as repetitions.
+                # Under a session number that the slot already knows, the group would mistake new commands for
+                # retries.
                 is_used = own.number == moved.number or (slot in used and own.number in used[slot])
                 if is_used and own.state is _READY:
                     continue

@@ -1,7 +1,7 @@
 """Slots that have moved to a group, and why a command takes effect once when its slot moves.
 
-The client's *row* in a slot is its deduplication table there, with all that it holds (``registrations.py``).
-Rows move together with the slot's data, and only one group serves a slot at a time
+The client's *row* in a slot is its deduplication table there, together with its grants in that slot
+(``registrations.py``). Rows move together with the slot's data, and only one group serves a slot at a time
 (``primitives/host/moving/moves.py``). So the target knows each command that the source has applied. The
 client only has to find its row again, and keep its sequences:
 
@@ -20,11 +20,11 @@ of either names the old epoch, so every group refuses it (``primitives/host/comm
 The trap is a JOIN that finds no row. The target begins an empty one and answers OK, since it cannot tell
 whether the row has expired or never existed. Only the client can: while its lease for the slot holds, the
 row cannot have expired. So a missing row never existed, and no command was applied. Hence an OK counts only
-within that lease. Once that is over, the holds are lost, and unanswered commands fail with ``SessionLost``
-instead of being repeated.
+within that lease. Once the lease has expired, the grants are lost, and unanswered commands fail with
+``SessionLost`` instead of being repeated.
 
 An idle slot sends no JOIN, and its row expires. If the client uses the slot later, a JOIN with a higher
-incarnation begins a new row, so that the new sequence 1 is not taken for a repetition. None of this affects
+incarnation begins a new row, so that the new sequence 1 is not mistaken for a retry. None of this affects
 the client's other slots. ``tests/models/moved_lease.py`` shows that each rule for the lease is needed.
 """
 
@@ -118,7 +118,8 @@ class Joins(SlotCommands):
             pipeline.lease.follow(clock)
         pipeline.forget_requests()
         for call in pipeline.calls():
-            call.group, call.request = self.group, 0  # An answer that is held back counts no more.
+            # This invalidates any answer that is being held back for the call.
+            call.group, call.request = self.group, 0
         self._put(pipeline, clock)
         self._own.keepalive_ms = self.check_ms = now_ms  # The JOIN may have to wait for a newer confirmation.
 
@@ -144,7 +145,8 @@ class Joins(SlotCommands):
 
     def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
         join = self._joins[slot]
-        # The slot moves again before a JOIN was answered. Its lease keeps the deadline that it came with.
+        # The slot has moved again before its JOIN was answered. Its lease keeps the deadline that it arrived
+        # with.
         if join.clock is not None and not self._is_orphan(join):
             return self._pop(slot), join.clock
         return self._drop(slot), None
@@ -192,7 +194,8 @@ class Joins(SlotCommands):
                 join.clock.lose()
             for call in self._end_pipeline(pipeline, client_closed).waiting.drain():
                 self._context.finish(call, None, client_closed())
-            # Ending the client's registration would not free this row, unless it has joined already.
+            # Ending the client's registration would not release the grants in this slot, unless the slot has
+            # already joined it.
             if is_needed:
                 self._put(Pipeline(slot), None)
                 self._joins[slot].request = end_request(self._context, self.group, pipeline.incarnation, slot)
@@ -278,8 +281,9 @@ class Joins(SlotCommands):
             if call is None:
                 if self._is_closing or own.lease is None or not own.is_ready:
                     continue
-                # After the JOIN, the registration's end frees the row. The holder trusts the slot's lease
-                # until the answer comes, so the registration's lease must last at least as long.
+                # After the JOIN, the grants in the slot end with the registration. Their holder trusts the
+                # slot's lease until the JOIN is answered, so the registration's lease must last at least as
+                # long.
                 if join.clock is not None and join.clock.confirmed_ms > own.lease.confirmed_ms:
                     continue
                 # From now on this registration may own the deduplication table, even if no answer comes.
@@ -317,6 +321,6 @@ class Joins(SlotCommands):
         elif answer.code == Code.OK:
             self._pace.succeeded()
             own.take_in(self._pop(slot))
-        else:  # The group's leader may not know the cluster's level yet.
+        else:  # The group's leader may not know the cluster's feature level yet.
             self._pace.block(now_ms)
             self.rewind_pipeline(self.pipelines[slot])

@@ -25,15 +25,18 @@ class Pace:
         self._random: Final = context.random
         self.backoff: Final = Backoff(context.random, settings.backoff_first_ms, settings.backoff_max_ms)
         self.blocked_until_ms = 0
-        """Nothing is sent before this time."""
+        """The client sends no request to the group before this time."""
         self.waiting_since_ms: int | None = None
-        """Since when an answer is outstanding that should come at once; None if there is none. Until the next
-        tick it may be too early: an answer only renews it, which is cheaper than to look for other calls."""
+        """The time since which the client has waited for a prompt (non-deferred) answer; None if it waits for
+        none. The value may be too early until the next tick, because an answer only sets it to the current
+        time. That is cheaper than checking for other unanswered calls."""
         self._settings: Final = settings
         self.stall_ms = settings.stall_ms
         """How long to wait for an answer that should come at once before trying another node."""
 
     def sent(self, now_ms: int, call: Call) -> None:
+        """Records that ``call`` is being sent now. For a call that expects a prompt answer, starts the
+        group's timeout unless that is already running."""
         call.sends += 1
         call.sent_ms = now_ms
         if call.deferred:
@@ -99,7 +102,7 @@ class SlotCommands:
         withdraw.carry_on = True
         withdraw.withdraws, call.withdrawal = call, withdraw
         pipeline = self.pipeline(call.slot)
-        pipeline.waiting.push_front(withdraw)  # A cancelled caller waits for it.
+        pipeline.waiting.push_front(withdraw)  # It goes first, because a cancelled caller waits for it.
         self.active[call.slot] = pipeline
         return withdraw
 
@@ -111,7 +114,7 @@ class SlotCommands:
         return held is not None and held.get(call.sequence) is call
 
     def rewind_pipeline(self, pipeline: Pipeline) -> None:
-        """Sends a slot's unanswered commands again."""
+        """Queues a slot's unanswered commands to be sent again."""
         pipeline.forget_requests()
         pipeline.rewind()
         if pipeline.is_sendable(self._context.settings.window):

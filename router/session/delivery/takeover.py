@@ -6,17 +6,18 @@ continues their sequence numbers, withdraws the calls that wait, and releases ea
 by the program. The lease counts from when the answered request was sent.
 
 No other call goes to a group before that, not even a read. So a write of the previous node takes effect
-before the program's next call in that group, or never. A group that is down holds up no other.
+before the program's next call in that group, or never. A group that is down does not delay calls to other
+groups.
 
-The trap is a slot that moves meanwhile, since neither group may list its rows. So an answer counts only if it
-fits the client's shard map. A slot that leaves a group before its answer counted is a *stray*, and its new
-group is asked again.
+The trap is a slot that moves meanwhile, since its rows may be missing from both groups' answers. So an answer
+counts only if it fits the client's shard map. A slot that leaves a group before its answer counted is a
+*stray*, and its new group is asked again.
 
-Even so, the client cannot know all rows. The previous client can begin one in a group that is not fenced yet,
-after the slot has moved there. Its incarnation is a session number, which may equal this client's in another
-group, and this client's first write would count as a repetition. So this client begins each row with a JOIN,
-under an incarnation that contains its generation. That costs one round trip for each slot that it starts to
-use.
+Even so, the client cannot know all rows. The previous client can begin a row in a group that is not fenced
+yet, after the slot has moved there. Its incarnation is a session number, which may equal this client's in
+another group, and this client's first write would be mistaken for a retry. So this client begins each row
+with a JOIN, under an incarnation that contains its generation. That costs one round trip for each slot that
+it starts to use.
 """
 
 from __future__ import annotations
@@ -41,12 +42,13 @@ GrantKey = tuple[PrimitiveId, tuple[Any, ...]]
 
 
 class Adopted(NamedTuple):
-    """A claimed grant that its group has confirmed."""
+    """A grant, such as a lock, that the program has claimed from the session's previous client and that its
+    group has confirmed."""
 
     type: int
     lease: SlotLease
     end_ms: int
-    """When it ends by itself, on the client's clock; -1 if it does not."""
+    """When the grant expires, on the client's clock; -1 if it has no expiry."""
 
 
 class Takeover:
@@ -59,7 +61,7 @@ class Takeover:
         self._claimed: Final = claimed
         self._strays: Final[set[int]] = set()
         self._versions: Final[dict[int, int]] = {}
-        """By group: the version of the shard map when its request was made."""
+        """By group: the shard map's version at the time of the TAKE_OVER request to that group."""
         self._refusal: Answer | None = None
         """The answer which says that a later generation has taken the session."""
         self.adopted: Final[dict[GrantKey, Adopted]] = {}
@@ -68,7 +70,8 @@ class Takeover:
         context.continue_session()
 
     def holds_back(self, group: GroupSession, call: Call) -> bool:
-        """Returns whether ``call`` must wait for its group's answer, and keeps it if so."""
+        """Holds ``call`` back if it must wait for its group's answer to TAKE_OVER, or fails it if the
+        takeover was refused. Returns whether it did either."""
         if self._refusal is not None:
             self._context.conclude(call, self._refusal)
         elif (group.is_fenced and call.slot not in self._strays) or group.group == SYSTEM_GROUP:
@@ -78,12 +81,13 @@ class Takeover:
         return True
 
     def note_moves(self, moved: Collection[int], fenced: Collection[int], previous: ShardMap) -> None:
-        """Call it before the slots in ``moved`` pass to their new groups. ``fenced`` are the groups whose
-        answers have counted."""
+        """Records which slots in ``moved`` have left a group before that group's TAKE_OVER answer was
+        accepted. Call it before these slots pass to their new groups. ``fenced`` are the groups whose answers
+        were accepted."""
         self._strays.update([slot for slot in moved if previous.group(slot) not in fenced])
 
     def ask(self, groups: Collection[GroupSession], shard_map: ShardMap) -> None:
-        """Queues the requests that are due with this shard map."""
+        """Queues a TAKE_OVER request for each group that still needs one under ``shard_map``."""
         with_strays = {shard_map.group(slot) for slot in self._strays}
         for group in groups:
             is_due = group.group != SYSTEM_GROUP and (not group.is_fenced or group.group in with_strays)
@@ -129,7 +133,7 @@ class Takeover:
         group.is_fenced, group.used_ms = True, now_ms
         if is_first and found.number:
             group.own.adopt(lease)
-        # Of two rows in one slot, the previous client has given up the older.
+        # If a slot has two deduplication tables, the previous client has abandoned the older one.
         for row in sorted(found.rows, key=lambda row: (row.is_inherited, -row.incarnation)):
             is_new = is_first or (row.is_inherited and row.slot in self._strays)
             is_used = row.slot in group.own.pipelines or row.slot in group.joins.pipelines
@@ -141,7 +145,7 @@ class Takeover:
         pipeline = Pipeline(row.slot)
         pipeline.continue_after(row.incarnation, row.last)
         slot_lease = pipeline.lease = SlotLease(lease)
-        slot_lease.pin()  # Nothing tells which entries and state machines rely on the session.
+        slot_lease.pin()  # The client cannot know which map entries and state machines rely on the session.
         if row.is_inherited:
             group.joins.arrived(now_ms, pipeline, lease)
         else:
@@ -164,8 +168,8 @@ class Takeover:
 
 
 def _fits(found: Found, shard_map: ShardMap) -> bool:
-    """Whether the map knows of all moves that concern the registration. A row that has just arrived does not
-    count, since its previous group reports that move."""
+    """Whether ``shard_map`` includes all slot moves that affect the registration in a TAKE_OVER answer. A
+    slot that has just arrived in the group is ignored, since its previous group reports that move."""
     is_own_known = all(row.is_inherited or row.epoch == shard_map.epoch(row.slot) for row in found.rows)
     return is_own_known and found.map_version <= shard_map.version
 

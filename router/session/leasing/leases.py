@@ -1,9 +1,9 @@
 """A client's lease with one group, and why a holder learns of a lost lock before another client gets it.
 
-Locks and other holds belong to a registration (``registrations.py``). The group frees them when its leader
+Locks and other grants belong to a registration (``registrations.py``). The group frees them when its leader
 has not heard from the client for the session timeout (``shards/replica/group/leases.py``). That client may be
-partitioned, so no message can warn it. It keeps a deadline of its own instead, which is always the earlier
-one. With a timeout of 10 s:
+partitioned, so no message can warn it. It keeps a deadline of its own instead, which is always earlier than
+the leader's. With a timeout of 10 s:
 
      0.0 s   the client sends a keepalive (``keepalives.py``)
      0.3 s   the leader receives it, and counts from here
@@ -63,7 +63,7 @@ class LeaseClock:
         self.is_lost = False
         """Whether the lease was lost as of the last check. Call :meth:`is_alive` for the current state."""
         self.hold_count = 0
-        """How many locks and other things are held under the lease."""
+        """How many grants, such as locks, are held under the lease."""
         self.watchers: set[Any] = set()
         """The guards to notify when the lease is lost. The driver notifies them."""
         self._settings: Final = settings
@@ -91,7 +91,7 @@ class LeaseClock:
 
     @property
     def deadline_ms(self) -> int:
-        """When the lease is lost unless the group confirms it before."""
+        """The time at which the lease expires, unless the group confirms it earlier."""
         return self.confirmed_ms + self._lease_ms
 
     def is_alive(self, now_ms: int) -> bool:
@@ -135,7 +135,7 @@ class SlotLease:
 
     def __init__(self, clock: LeaseClock) -> None:
         self.clock = clock
-        """The lease of the present registration."""
+        """The lease of the registration that currently covers the slot."""
         self._hold_count = 0
         self._is_pinned = False
         self._watchers: set[Any] = set()
@@ -149,7 +149,7 @@ class SlotLease:
         self._hold_count -= 1
 
     def pin(self) -> None:
-        """Keeps the lease in use until it is lost or the client closes. May be repeated."""
+        """Keeps the lease in use until it is lost or the client closes. Safe to call more than once."""
         if not self._is_pinned:
             self._is_pinned = True
             self.hold()

@@ -1,4 +1,4 @@
-"""What a session holds lasts as long as the session.
+"""Decides when to pin a lease, so that everything a session holds lasts as long as the session.
 
 A client gives up leases that are not in use: it leaves an idle group, and does not follow an idle slot that
 moves. So everything that may depend on the session must count in its slot's ``SlotLease``. A command keeps
@@ -7,7 +7,7 @@ the lease until it is answered. From then on its handle counts the grant, until 
 Two kinds of commands leave something that no handle can count:
 
 - A command to a user's state machine. The class may call ``hold``, or just store the session's number, and
-  the answer tells neither.
+  the answer does not reveal whether it did.
 - A write that binds an entry of a map to the session, if its caller never gets the answer. A withdrawal gives
   back all other grants, but cannot bring back the entry's previous value, so the entry stays.
 
@@ -24,7 +24,8 @@ from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.records import Answer, Type
 from quorate.router.session.calls import Call
 
-# Numbers of the protocol. Importing the types would load them into every client.
+# Type and operation numbers of the wire protocol. They are copied here, because importing the type modules
+# would load them into every client.
 _MAP: Final = 16
 _SORTED_MAP: Final = 24
 _MACHINE: Final = 37

@@ -1,4 +1,4 @@
-"""The session's way to the nodes. Start with ``routes.py``: the connections, and the route to each group.
+"""How the session reaches the nodes. Start with ``routes.py``: the connections, and the route to each group.
 
 - ``connections.py``: which connections to open and close, and the requests that leave on each
 - ``cluster.py``: the cluster's identity, its shard map and its leaders

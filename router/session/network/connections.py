@@ -36,7 +36,8 @@ REFRESH_MS: Final = 30_000
 FAR_MS: Final = 60_000
 """The client checks its timers at least this often."""
 _WINDOWS_MAX: Final = 4
-"""No command passes while the unanswered bytes would fill this many windows."""
+"""The hard limit on a connection's unanswered bytes, in windows. At this limit, no command may bypass a full
+window."""
 
 
 class RequestSource(Protocol):
@@ -61,7 +62,8 @@ class Outgoing:
         self._connections: Final = connections
         self._link: Final = link
         self._parts: list[bytes] = []
-        """Head and record of each request in the present frame. They may be for different groups."""
+        """The header and record of each request in the current frame. The requests may be for different
+        groups."""
         self._size = 0
         self._traces: list[list[Any]] = []
         """The request id and the trace context of each traced call in the frame."""
@@ -76,9 +78,10 @@ class Outgoing:
     def may_pass(self, call: Call) -> bool:
         """Whether a slot's next command may be sent although the window is full.
 
-        Each slot may have one command under way, since its later ones would only wait behind that. A large
-        one must also lie beyond all busy slots, which keeps the excess small. That suffices, because attempts
-        take slots in ascending order, except for the small shares of locks."""
+        Each slot may have one command in flight, since its later commands would only queue after that one. A
+        large command must also be for a higher slot than all busy slots, which keeps the excess small. That
+        avoids deadlock, because transaction attempts reserve slots in ascending order, except for the small
+        shares of locks."""
         busy, link = self._busy, self._link
         if busy is None:
             busy = self._busy = {one.slot for one in link.requests.values() if link.counts_command(one)}
@@ -144,7 +147,7 @@ class Outgoing:
 
 
 class Connections:
-    """All connections, and what the driver has to do for them at the next poll."""
+    """All of a session's connections, and the I/O that the driver must do for them at the next poll."""
 
     __slots__ = (
         "_close",
@@ -193,8 +196,8 @@ class Connections:
         A time in the past counts as ``now_ms``. Otherwise the next poll would seem late, and the session
         would conclude that the process was paused and restart all its timeouts.
 
-        A timer that is due but must wait for an event must not be scheduled again, or the client would poll
-        without rest until that event.
+        A timer that is due but must wait for an event must not be scheduled again, or the client would
+        busy-poll until that event.
         """
         if at_ms < self.wake_ms:
             self.wake_ms = at_ms if at_ms > now_ms else now_ms
@@ -236,13 +239,15 @@ class Connections:
             outgoing = self._outgoing[link.connection] = Outgoing(self, link)
         if group.add_requests(now_ms, outgoing):
             return True
-        if link.unread_waits and not link.maps_due:  # The reply tells that the node has read them.
+        # The reply to a map request proves that the node has read the waiting calls, which frees their room
+        # in the window.
+        if link.unread_waits and not link.maps_due:
             outgoing.cut()
             self.request_map(now_ms, link, if_newer=True)
         return False
 
     def ask_map(self, now_ms: int, link: NodeLink) -> None:
-        """Requests the shard map, unless a request is under way."""
+        """Requests the shard map, unless a request is already in flight."""
         if link.is_up and not self._map_asked:
             self._map_asked = True
             self.request_map(now_ms, link, if_newer=False)
