@@ -18,7 +18,8 @@ from quorate.router.tokens import without_secrets
 
 
 class _Log:
-    """The logger."""
+    """The node's logger. It uses structlog if the program has configured it, and otherwise writes only
+    warnings and errors, to standard error."""
 
     __slots__ = ("_users",)
 
@@ -44,7 +45,8 @@ class _Log:
             write_line(sys.stderr, without_secrets(f"quorate: {event}{shown}"), WARNING)
 
     def error(self, event: str, traceback: str = "") -> None:
-        """Logs a problem that an operator must solve. ``traceback``: where a bug is."""
+        """Logs a problem that an operator must solve. ``traceback``: the stack trace, if the cause is a
+        bug."""
         if structlog.is_configured():
             _log(self._users.error, event, {"traceback": traceback} if traceback else {})
         else:
@@ -52,8 +54,9 @@ class _Log:
 
 
 def _log(method: Callable[..., Any], event: str, fields: dict[str, Any]) -> None:
-    """Logs an event. The node goes on if the log's disk is full, or the program's own processors fail."""
-    # A token may have been typed where any name belongs.
+    """Logs an event, with secrets removed. Ignores errors, such as a full disk or a failing structlog
+    processor, so that the node continues."""
+    # Redact every text field, because a user may have typed a token in place of any name.
     shown = {name: without_secrets(one) if isinstance(one, str) else one for name, one in fields.items()}
     with suppress(Exception):
         method(without_secrets(event), **shown)

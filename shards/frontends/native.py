@@ -2,9 +2,9 @@
 
 If a client breaks the protocol, its own connection is closed, and nothing else is affected.
 
-A connection has no task of its own, since that would cost more than all the rest: the node's poller calls
-back for what arrives. A task runs only while it has to wait for something else: the gate, or a client that
-does not read.
+A connection has no task of its own, since that would cost more than all the rest: the node's poller invokes a
+callback when data arrives. A task runs only while it has to wait for something else: the gate, or a client
+that does not read.
 """
 
 from __future__ import annotations
@@ -61,10 +61,11 @@ CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
 DISMISSED_AT_ONCE: Final = 100
 DISMISS_PAUSE_S: Final = 0.1
 DISMISS_S: Final = 15.0
-"""A node that stops closes 1,000 connections a second. After this time it closes all that are left, since the
-deployment files give it 25 or 30 seconds."""
+"""A stopping node closes 1,000 client connections a second. After this time it closes all remaining ones at
+once, since the deployment files allow only 25 or 30 seconds for stopping."""
 _SMALL_BYTES: Final = 4096
-"""Answers of this size pile up only as fast as requests come, and the node stops reading those."""
+"""Answers up to this size skip the congestion check when they are sent. They pile up only as fast as requests
+arrive, and the node stops reading the requests of a congested client."""
 _WHAT: Final = "a client's connection"
 _STOPPING: Final = "the node is stopping"
 _CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "unavailable"}
@@ -85,14 +86,14 @@ class Inbox(Protocol):
         """A frame of a client arrived."""
 
     def client_congested(self, connection: int, is_congested: bool) -> None:
-        """Too many answers wait for a client's connection, or no longer."""
+        """A client's connection has become congested with unread answers, or is no longer congested."""
 
     def client_closed(self, connection: int) -> None:
         """A client's connection is closed."""
 
 
 class _Client:
-    """A connection from its beginning to its end."""
+    """The state of one client connection, from accept to close."""
 
     __slots__ = (
         "caller",
@@ -112,15 +113,16 @@ class _Client:
         self.protocol: Final = Connection(Role.NODE)
         self.visit: Final = visit
         self.session = session
-        """Its end of the TLS connection; None without TLS, and once it is closed."""
+        """The server's end of the TLS connection; None without TLS, and once the connection is closed."""
         self.name = ""
         """The name that the client has given."""
         self.caller = visit.shown
         """The caller, as the gate has identified it once the handshake is over."""
         self.is_congested = False
-        """Whether a task waits until it has read its answers. The engine holds its reads back meanwhile."""
+        """Whether a task is waiting for the client to read its answers. Meanwhile the engine holds back the
+        client's read requests."""
         self.is_paused = False
-        """Whether its requests stay in the socket until then."""
+        """Whether the server has stopped reading the client's requests until the client reads its answers."""
 
 
 @uninterrupted
@@ -144,8 +146,9 @@ class ClientServer:
     ) -> None:
         """``wake`` tells the engine's driver that there is something in the inbox. ``transfer`` reads and
         writes accepted connections, and ``poller`` polls them after the handshake. ``capabilities`` has the
-        protocol versions and features that the node offers. ``refusal`` says why a client is not served for
-        now, or is empty. ``is_peer`` says whether another node is connected from a host."""
+        protocol versions and features that the node offers. ``refusal`` returns why a client is temporarily
+        refused, or an empty string to serve it. ``is_peer`` says whether another node is connected from a
+        host."""
         self._engine: Final = engine
         self.door: Final = door
         self._node: Final = node
@@ -158,12 +161,12 @@ class ClientServer:
         self._refusal: Final = refusal
         self._is_peer: Final = is_peer
         self._clients: Final[dict[int, _Client]] = {}
-        """Connections after their handshake, until the node ends them."""
+        """The connections that have completed their handshake and that the node has not ended yet."""
         self._open: Final[dict[int, _Client]] = {}
         """All connections that are not closed."""
         self._next = 0
         self._last_welcome: tuple[Welcome | None, bytes] = None, b""
-        """The last greeting and its frame: most clients get the same."""
+        """The last WELCOME message and its encoded frame, cached because most clients get the same one."""
         self.refused: Final = door.refused
         self._nursery: trio.Nursery | None = None
         self._accepting: Final = trio.CancelScope()
@@ -224,8 +227,8 @@ class ClientServer:
                     self._close(client, _STOPPING)
 
     async def dismiss(self) -> None:
-        """Sends a fleet of clients to other nodes, a part at a time, before the node stops. Those that are
-        left are served meanwhile, and new connections are refused.
+        """Disconnects the clients in batches before the node stops, so that they move to other nodes
+        gradually. Meanwhile the remaining clients are served, and new connections are refused.
 
         Thousands of clients that reconnect at once wait for one another, and their leases run out meanwhile.
         """
@@ -239,8 +242,8 @@ class ClientServer:
 
     def connect(self, caller: Caller = LOCAL_CALLER) -> ByteLink:
         """Opens a connection inside this process, without a network, and returns the client's end. Raises
-        ConnectionRefusedError if the server is not running. ``caller``: for whom; may do everything by
-        default."""
+        ConnectionRefusedError if the server is not running. ``caller`` is the client's identity; the default
+        has all permissions."""
         if self._nursery is None:
             raise ConnectionRefusedError("the node is not running")
         near, far = memory_pair(far_bytes_max=CLIENT_QUEUE_BYTES_MAX)
@@ -289,13 +292,13 @@ class ClientServer:
         client = self._open[self._next] = _Client(self._next, link, visit, session)
         self._next += 1
         visit.end = partial(self._deny, client)
-        if self._nursery is None:  # The node stops.
+        if self._nursery is None:  # The node is stopping.
             self._close(client)
         else:
             self._receive(client)
 
     def _receive(self, client: _Client) -> None:
-        """Handles what arrives from now on."""
+        """Starts handling the data that arrives on the client's connection."""
         take, ended = partial(self._take, client), partial(self._ended, client)
         if client.link.is_lost:
             self._close(client)
@@ -305,27 +308,29 @@ class ClientServer:
     async def _wait(
         self, link: ByteLink, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
     ) -> None:
-        """Does the same in a task, for links that cannot be watched."""
+        """Passes received data to ``take`` from a task, for links that the poller cannot watch. Calls
+        ``ended`` if the link is lost."""
         try:
             await link.receive_into(take)
         except LinkLost as lost:
             ended(lost)
 
     def _ended(self, client: _Client, error: BaseException | None) -> None:
-        """Nothing more is received for now. ``error``: None if :meth:`_take` wanted that; it has seen to the
-        rest."""
+        """Handles the end of receiving on a connection. ``error`` is None if :meth:`_take` asked to stop;
+        that method has then already closed or paused the connection."""
         if isinstance(error, LinkLost):
             self._close(client)
         elif error is not None:
             self._fail(client, error)
 
     def _fail(self, client: _Client, error: BaseException) -> None:
-        """Closes a connection for which something unexpected has failed."""
+        """Logs an unexpected error on a connection, and closes the connection."""
         with Contained(_WHAT, partial(self._close, client)):
             raise error
 
     def _close(self, client: _Client, why: str = "the node has had an error; see its log") -> None:
-        """Ends a connection. May be called again. A client that is still served is told ``why``."""
+        """Closes a connection; repeated calls do nothing. A client that is still being served gets a GOODBYE
+        frame with ``why``."""
         connection, link = client.connection, client.link
         if self._open.pop(connection, None) is None:
             return
@@ -339,8 +344,8 @@ class ClientServer:
         self.door.leave(client.visit)
 
     def _take(self, client: _Client, data: bytes, greet: Callable[[], None] | None = None) -> bool:
-        """Handles received data, after ``greet`` has answered a greeting that waited for the gate. Returns
-        False if nothing more shall be received for now."""
+        """Handles received data. If given, ``greet`` is called first, to answer a HELLO that had to wait for
+        authentication. Returns False if receiving must stop for now."""
         link, protocol = client.link, client.protocol
         try:
             if greet is not None:
@@ -376,14 +381,16 @@ class ClientServer:
     def _start(
         self, end: Callable[[], object], work: Callable[..., Awaitable[None]], *arguments: object
     ) -> None:
-        """Starts a task for one connection, which ``end`` closes if the task fails."""
-        if self._nursery is not None:  # Else the node stops.
+        """Starts a task for one connection. If the task fails, ``end`` is called to close the connection."""
+        if self._nursery is not None:  # Without a nursery, the node is stopping.
             self._nursery.start_soon(run_contained, _WHAT, end, work, arguments)
 
     def _identify(self, client: _Client, hello: Hello) -> bool:
-        """Asks the gate about a greeting, and answers it. False: a task does so, once the gate can tell."""
+        """Authenticates a HELLO and answers it. Returns False if the gate cannot decide at once; a task then
+        waits for the decision and answers."""
         visit, gate = client.visit, self.door.gate
-        # Without TLS the peer port trusts every host too, so a peer's host is all the proof that there is.
+        # Without TLS the peer port also trusts every host, so coming from a peer's host is the only proof
+        # available that the caller is a node.
         is_from_node = (
             bool(hello.caller_address) and gate.credentials is None and self._is_peer(visit.shown.address)
         )
@@ -397,7 +404,7 @@ class ClientServer:
         return True
 
     async def _check(self, client: _Client, hello: Hello, token: str) -> None:
-        """Waits for the gate, and goes on with the connection."""
+        """Waits for the gate's decision about a HELLO, answers it, and resumes receiving."""
         found = await self.door.decide(client.visit, client.visit.shown, token)
         if found is not None and self._take(client, b"", partial(self._greet, client, hello, token, found)):
             self._receive(client)
@@ -409,8 +416,8 @@ class ClientServer:
             self._start(partial(self._close, client), self._drain, client)
 
     async def _drain(self, client: _Client) -> None:
-        """Waits until a client has read its answers, and goes on with the connection. Closes it if the client
-        reads none."""
+        """Waits until a client has read its answers, then resumes the connection. Closes the connection if
+        the client reads nothing for too long."""
         link = client.link
         while unread := link.queued_bytes:
             with trio.move_on_after(self._unread_s):
@@ -433,9 +440,10 @@ class ClientServer:
         self._close(client)
 
     def _greet(self, client: _Client, hello: Hello, token: str, found: Caller | Denial) -> None:
-        """Answers a greeting with what the gate has found."""
+        """Answers a HELLO according to the gate's decision: the identified caller, or a denial."""
         visit, shard_map = client.visit, self._engine.shard_map
-        if shard_map is None:  # Nor does the node know any tokens.
+        # Before the cluster has formed, the node knows no tokens either, so ignore the gate's decision.
+        if shard_map is None:
             raise _NotServing("the cluster has not formed yet")
         if isinstance(found, Denial):
             raise self.door.refuse(visit, found, token)
@@ -476,8 +484,9 @@ class ClientServer:
 
 
 def _refusal(denial: Denial) -> bytes:
-    """The frame for a client that the gate refuses."""
-    if denial.cause == Cause.CERTIFICATE and denial.text != REVOKED:  # No other token would help.
+    """Returns the REFUSED frame for a client that the gate denies."""
+    # Report a protocol error, since retrying with another token cannot fix a certificate.
+    if denial.cause == Cause.CERTIFICATE and denial.text != REVOKED:
         return encode_refused("protocol", denial.text)
     return encode_refused(_CODES.get(denial.cause, DENIED), denial.text)
 

@@ -1,6 +1,6 @@
-"""A standby's ports for clients. It passes their connections on to the active process, byte for byte.
+"""A standby's client ports. The standby relays their connections to the active process, byte for byte.
 
-Only the active process can read who calls, so its gate applies the limits. A label before the first byte
+Only the active process can identify the caller, so its gate applies the limits. A label before the first byte
 tells it the caller's address.
 
 A connection is accepted only once the active process has answered. Until then it waits in the listener's
@@ -8,11 +8,11 @@ queue, and the node gets that listener if this process takes over. So programs t
 wait for it. And clients of gRPC stay connected to a standby: if it refused them, they would wait up to two
 minutes before they try it again.
 
-A report in the database is not enough to pass connections on. Its process may be long dead, and its address
+A report in the database is not enough to start relaying. Its process may be long dead, and its address
 in other use. Or the database is a copy, and the process serves the original. So a standby first waits until
 that process reports a record which is new to the standby.
 
-A standby passes on at most a quarter as many connections as it may open files, and nine tenths of those for
+A standby relays at most a quarter as many connections as it may open files, and nine tenths of those for
 one address. When it is full, it first closes connections whose clients read slowly.
 """
 
@@ -47,12 +47,12 @@ LOOK_S: Final = 0.05
 """How often a standby checks which process is active, and tries again to reach it."""
 DIAL_S: Final = 1.0
 SLOW_S: Final = 1.0
-"""A client that takes this long to read a chunk may lose its place at a full standby."""
+"""If the standby is full, it may close the connection of a client that takes this long to read a chunk."""
 _CHUNK_BYTES: Final = 256 << 10
 
 
 def _services(config: NodeConfig) -> dict[str, Address]:
-    """Where a process listens, by the name of what it serves there."""
+    """Returns the process's listen addresses, by service name."""
     found = {etcd_service(namespace): address for address, namespace in config.etcd}
     found.update((name, one) for name, one in (("grpc", config.grpc), ("clients", config.listen)) if one)
     return found
@@ -80,7 +80,7 @@ def describe_machines() -> tuple[str, ...]:
 
 
 class RelayedConnections:
-    """The connections that a standby passes on, each known by the scope that ends it.
+    """The connections that a standby relays, each identified by the cancel scope that ends it.
 
     A standby learns that the active process has closed a connection only when the client has read all that
     came before. So if it needs room, it closes the connection that has waited longest for its client to read.
@@ -89,18 +89,21 @@ class RelayedConnections:
     def __init__(self, most: int) -> None:
         self._most: Final = most
         self._hosts: Final = ConnectionLimit(most - most // 10)
-        """The active process allows an address more connections than a standby has."""
+        """The limit for one client host. The standby needs its own, because the active process's limit for
+        one address is above the standby's total."""
         self._taken: Final[dict[trio.CancelScope, str]] = {}
-        """With the client's host."""
+        """The client's host, for each relayed connection."""
         self._unread: Final[dict[trio.CancelScope, float]] = {}
-        """Connections that wait for their clients to read, and since when; the longest first."""
+        """For each connection that waits for its client to read: when the wait began. The longest wait comes
+        first."""
 
     def has_room(self) -> bool:
-        """Whether there is a place for another connection. May end one for that."""
+        """Returns whether there is room for another connection. May close a slow client's connection to make
+        room."""
         return len(self._taken) < self._most or self._make_room()
 
     def take(self, scope: trio.CancelScope, host: str) -> bool:
-        """Counts a connection. False if its host has too many."""
+        """Registers a connection. Returns False if its host has too many connections."""
         while not self._hosts.take(host):
             if not self._make_room(host):
                 return False
@@ -108,7 +111,7 @@ class RelayedConnections:
         return True
 
     def release(self, scope: trio.CancelScope) -> None:
-        """The connection has ended. May be called again."""
+        """Forgets a connection that has ended. Repeated calls do nothing."""
         self._unread.pop(scope, None)
         if scope in self._taken:
             self._hosts.release(self._taken.pop(scope))
@@ -144,7 +147,8 @@ class StandbyPorts(SystemNetwork):
         self._relayed: Final = RelayedConnections(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
         self._warned: Final[dict[str, str]] = {}
         self._lowest_heads: Final[dict[bytes, int]] = {}
-        """By cluster. A later record proves that its writer is alive, and uses this database."""
+        """By cluster: the lowest journal head that this standby has seen. A record after it proves that its
+        writer is alive and uses this database."""
 
     async def listen(self, host: str, port: int) -> Listeners:
         return self._listeners.pop((host, port), None) or await super().listen(host, port)
@@ -161,8 +165,9 @@ class StandbyPorts(SystemNetwork):
                 nursery.start_soon(self._serve, name, address)
 
     def _target(self, name: str) -> str | None:
-        """The active process's address for a service. If it is empty, connections wait for a takeover.
-        None if the port is to refuse them, so that clients go on to another address."""
+        """Returns the active process's address for the service ``name``. Returns an empty string if
+        connections should wait for a takeover, and None if the port should refuse them so that clients try
+        another address."""
         roles, active = self._roles, active_report(self._roles.journal_state)
         if roles.problem or roles.role not in (STANDBY, ACTIVE):
             return None
@@ -172,7 +177,8 @@ class StandbyPorts(SystemNetwork):
         address, hosts = told.addresses.get(name), told.hosts
         own_host = self._config.advertise[0]
         if address == self._own[name]:
-            if active.silent_ms > LOOK_MS or active.name == roles.settings.name:  # An earlier start wrote it.
+            # The report may come from an earlier run of this process.
+            if active.silent_ms > LOOK_MS or active.name == roles.settings.name:
                 return "" if active.silent_ms > 2 * LOOK_MS else None
             reason = f"it has the same address, {address}; give each process its own --advertise"
         elif address is None or text_address(address) is None:
@@ -189,22 +195,24 @@ class StandbyPorts(SystemNetwork):
         return None
 
     def _note_head(self) -> None:
-        """Records the lowest head of the journal so far. It can fall: a failover may lose records."""
+        """Records the lowest journal head seen so far. The head can move back, because a database failover
+        may lose records."""
         state = self._roles.journal_state
         if state is not None:
             cluster, seq = state.head.cluster, state.head.seq
             self._lowest_heads[cluster] = min(self._lowest_heads.get(cluster, seq), seq)
 
     def _has_written(self, active: Report) -> bool:
-        """Whether that process has written to this database since the standby's start."""
+        """Whether the process of the report ``active`` has written to this database since the standby
+        started."""
         state = self._roles.journal_state
         if state is None or active.cluster != state.head.cluster:
             return False
         return active.seen > self._lowest_heads.get(active.cluster, state.head.seq)
 
     async def _serve(self, name: str, address: Address) -> None:
-        """Passed connections outlast an outage of the database, but not a takeover: a frozen process would
-        keep them."""
+        """Relays the connections of one service until cancelled. They survive a database outage, but are
+        closed at a takeover: otherwise a frozen process would hold them open."""
         while True:
             active = self._active_id()
             async with trio.open_nursery() as passed:
@@ -217,7 +225,8 @@ class StandbyPorts(SystemNetwork):
         return b"" if active is None else active.id
 
     async def _listen(self, name: str, address: Address, active: bytes, start: Callable[..., None]) -> None:
-        """Opens or closes a port, and serves it until something changes."""
+        """Opens or closes a port as needed, and serves it until the relay target or the active process
+        changes."""
         self._note_head()
         target = self._target(name)
         if target is None:
@@ -233,7 +242,7 @@ class StandbyPorts(SystemNetwork):
             if target and (onward := text_address(target)):
                 for listener in self._listeners[address]:
                     nursery.start_soon(self._accept, name, listener, onward, start)
-            # It polls, since the thread of the roles changes both and sets no event.
+            # Poll, since another thread changes the target and the active process without setting an event.
             while (self._target(name), self._active_id()) == (target, active):
                 await trio.sleep(LOOK_S)
                 self._note_head()
@@ -254,7 +263,8 @@ class StandbyPorts(SystemNetwork):
                 if trio.current_time() < due_s:
                     await trio.sleep(LOOK_S)
                     continue
-                self._warn(name, f"{address_text(target)}: {plain_reason(error)}")  # No takeover has come.
+                # The active process stayed unreachable, and no takeover happened in time.
+                self._warn(name, f"{address_text(target)}: {plain_reason(error)}")
                 while (client := await _waiting(listener)) is not None:
                     client.socket.close()
                 continue
@@ -295,7 +305,8 @@ class StandbyPorts(SystemNetwork):
 
 
 async def _waiting(listener: trio.SocketListener) -> trio.SocketStream | None:
-    """The next connection in a listener's queue; None if there is none, or no descriptor for it."""
+    """Accepts the next connection in a listener's queue. Returns None if there is none, or if no file
+    descriptor is free."""
     with trio.move_on_after(LOOK_S):
         try:
             return await listener.accept()
@@ -307,7 +318,7 @@ async def _waiting(listener: trio.SocketListener) -> trio.SocketStream | None:
 async def _copy(
     source: trio.SocketStream, sink: trio.SocketStream, send: Callable[[bytes], Awaitable[None]]
 ) -> None:
-    """Copies bytes until an end has gone, which the other end then learns."""
+    """Copies bytes from ``source`` until either side closes, then sends EOF to ``sink``."""
     with suppress(trio.BrokenResourceError):
         while data := await source.receive_some(_CHUNK_BYTES):
             await send(data)

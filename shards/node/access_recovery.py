@@ -40,7 +40,8 @@ def leave_token(directory: Path, token: Token) -> None:
 
 
 def is_taken(directory: Path) -> bool:
-    """Waits until the node has passed the token on to the cluster. Returns False after a timeout."""
+    """Waits until the node has passed the token on to the cluster and removed its file. Returns False after a
+    timeout."""
     due_s = time.monotonic() + 2.5 * LOOK_S
     while (is_left := (directory / FILE).exists()) and time.monotonic() < due_s:
         time.sleep(LOOK_S / 20)  # Another process removes the file.
@@ -77,7 +78,8 @@ async def _accepted(cluster: ClusterAccess, token: Token, gate: Gate) -> bool:
     """Asks group 0 to log the user and the token. Returns False if the node should retry, for example because
     there is no leader."""
     access = gate.access()
-    if USER in access.users and not access.is_administrator(USER):  # Its tokens must not gain rights.
+    # Use a new user, so that the existing user's tokens do not gain rights.
+    if USER in access.users and not access.is_administrator(USER):
         token = token._replace(user=f"{USER}-{token.id}")
     for record in (user_record(token.user, [ADMIN_ROLE]), token_record(token)):
         code = await cluster.log(record)

@@ -4,12 +4,12 @@ A node that cannot reach a peer asks the other nodes for their view. It learns t
 
 - Whether one of them reaches more nodes than it does. Then it hands its leaderships to that one, since the
   leaders of groups must reach each other, and every node must hear the leader of group 0.
-- Whether it has missed a change of users, roles or tokens. It may still commit writes, so it would go on
-  serving a revoked token. The gate then sends all callers to other nodes until this node has caught up.
+- Whether it has missed a change of users, roles or tokens. It may still commit writes, so it would keep
+  accepting a revoked token. The gate then sends all callers to other nodes until this node has caught up.
 
 A node may also miss such a change while all its links are up, for example if its disk is full or hangs. So
-whatever the cause, it asks too if its replica of group 0 cannot catch up with the leader. It keeps serving as
-long as the peers know the same users.
+whatever the cause, it also asks its peers whenever its replica of group 0 cannot catch up with the leader. It
+keeps serving as long as the peers know the same users.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from quorate.shards.replica.system.state import ClusterState, NodeState
 
 LOOK_S: Final = 1.0
 ASKED_MAX: Final = 8
-"""The number of peers that are asked in one check. They take turns."""
+"""The most peers that are asked in one check. Successive checks rotate through the peers."""
 LOOKS_MIN: Final = 3
 """A peer gets the leaderships only after it has reached more nodes in this many consecutive checks, because
 nodes notice a start or a stop at different times."""
@@ -83,8 +83,9 @@ class CutLinks:
             await self._check_access(views, lags=lags)
 
     def _may_lag(self) -> bool:
-        """Returns whether this node's replica of group 0 may be behind. It is not if the leader has said that
-        it has the whole log, and it has applied all of it. So an idle cluster sends no requests."""
+        """Returns whether this node's replica of group 0 may be behind. The replica is up to date if the
+        leader has confirmed that the replica has the whole log, and the replica has applied every entry. So
+        an idle cluster sends no requests."""
         engine, peers = self._engine, self._engine.forwarding.connected_peers
         if engine.cluster is None or not peers:
             return False
@@ -92,7 +93,7 @@ class CutLinks:
 
     async def _catch_up(self) -> bool:
         """Waits up to ``LOOK_S`` until this node has applied all that group 0 has committed so far. Returns
-        whether it has."""
+        whether the node caught up in time."""
         with trio.move_on_after(LOOK_S):
             return await self._gate.catch_up()
         return False
@@ -107,7 +108,8 @@ class CutLinks:
         return state is not None and self._reached(state, own) != self._reached(state, list(state.members))
 
     async def _ask(self, peers: Sequence[NodeId]) -> Views:
-        from quorate.router.client.client import attach  # A node seldom needs the client.
+        # Imported late, because a node seldom needs the client.
+        from quorate.router.client.client import attach
 
         views: dict[NodeId, Mapping[str, Any]] = {}
         is_cut = bool(self._engine.leaderships.heirs)
@@ -154,7 +156,7 @@ class CutLinks:
                 self._gate.set_behind(None)
         elif newest["version"] > self._missed:
             if not lags:
-                await self._catch_up()  # The change may be on its way.
+                await self._catch_up()  # The change may just not have been replicated here yet.
             if self._lacks_users_of(newest):
                 if not self._missed:
                     log.warning(

@@ -1,5 +1,5 @@
 """Carries out the effects of a round. This is separate from the driver so that it can be compiled: only
-modules without async code are."""
+modules without async code can be."""
 
 from __future__ import annotations
 

@@ -4,8 +4,8 @@ Both sleep until a packet arrives, until :meth:`Loop.wake` is called, or until t
 asked for. They then collect everything that has arrived, so that one round handles it all. They poll all
 sockets of the node themselves, so a packet costs no other task's wake-up.
 
-A pass of trio costs as much as a small round. :class:`TrioLoop` pays that for each round. :class:`GuestLoop`
-does not, but it blocks its thread, so it needs trio in guest mode (``hosting.py``).
+One pass of trio's event loop costs as much as a small round. :class:`TrioLoop` pays that for each round.
+:class:`GuestLoop` does not, but it blocks its thread, so it needs trio in guest mode (``hosting.py``).
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ DEADLINE_S: Final = 0.001
 costs more than the rest of a sleep."""
 
 Step = Callable[[], tuple[int, bool]]
-"""Runs a round. Returns the most ms until the next one, and whether the sleep until then is *held*.
+"""Runs a round. Returns the longest time in ms to sleep until the next round, and whether that sleep is
+*held*.
 
 A sleep ends early when :meth:`Loop.wake` is called or a socket is readable. A held sleep ignores both. It
 ends after ``HOLD_MS`` at most, or when another thread wakes the poller, which normally means that a sync is
@@ -46,7 +47,7 @@ class Loop(ABC):
     def __init__(self) -> None:
         self._is_called = False
         self._is_running = False
-        """Whether the loop is the one that is running now, and not one of trio's other tasks."""
+        """Whether control is currently in this loop, rather than in one of trio's other tasks."""
         self._works: dict[Callable[[], object], None] = {}
         """The callbacks that :meth:`soon` has queued, as an ordered set."""
 
@@ -63,9 +64,9 @@ class Loop(ABC):
         self._is_called = False
 
     def soon(self, work: Callable[[], object]) -> bool:
-        """Queues ``work`` for the driver, which calls it before it sleeps or runs another round. This saves
-        passes of trio for clients in this process and their callers. A callback that is already queued runs
-        once.
+        """Queues ``work`` for the driver, which calls it before it sleeps or runs another round. For clients
+        in this process, this avoids extra iterations of trio's event loop. A callback that is already queued
+        runs once.
 
         Returns False, and queues nothing, if another task is running. That task can wake others instead.
         """
@@ -89,7 +90,8 @@ class TrioLoop(Loop):
         super().__init__()
         self._poller: Final = poller
         self._awaits_input = False
-        """Whether the task is in a sleep that is not held."""
+        """Whether the task is in a sleep that input or :meth:`wake` may end, as opposed to one that waits for
+        a disk sync."""
 
     def wake(self) -> None:
         self._is_called = True
@@ -113,7 +115,8 @@ class TrioLoop(Loop):
             self._is_running = False
 
     async def _sleep(self, timer: trio.CancelScope, wait_ms: int, held: bool) -> None:
-        """Yields to other tasks even if it does not sleep."""
+        """Sleeps until the next round is needed. If ``held``, only the timeout or a wake-up from another
+        thread ends the sleep. Always yields to other tasks, even if it does not sleep."""
         if wait_ms <= 0 or (self._is_called and not held):
             await trio.lowlevel.checkpoint()
             return
@@ -143,7 +146,8 @@ class Blocker:
 
 
 class GuestLoop(Loop):
-    """Runs rounds outside of any task, between the passes of trio."""
+    """Runs the engine's rounds outside of any task, between the iterations of trio's event loop in guest
+    mode."""
 
     def __init__(self, poller: Poller, host: Host, blocker: Blocker, pacer: RoundPacer | None) -> None:
         super().__init__()
@@ -159,8 +163,8 @@ class GuestLoop(Loop):
         await self._host.serve_between_passes(self._poller, partial(self.serve, step))
 
     def serve(self, step: Step) -> None:
-        """Runs rounds until trio has a pass to run. Checks for input at least once, unless it is held, so
-        that busy tasks cannot starve the engine."""
+        """Runs rounds until trio's event loop has work to do. Checks for input at least once, so that busy
+        tasks cannot starve the engine, unless the loop is waiting for a disk sync."""
         passes, blocker = self._host.passes, self._blocker
         now = blocker.now
         self._is_running = True
@@ -196,7 +200,8 @@ class GuestLoop(Loop):
 
 
 def new_loop(poller: Poller) -> Loop:
-    """The loop that fits how trio runs. ``run_process`` chooses that for a node's own process."""
+    """Returns a :class:`GuestLoop` if trio runs in guest mode with the system's poller, else a
+    :class:`TrioLoop`. ``run_process`` chooses guest mode for a node's own process."""
     host = HOST.get()
     if host is None or not isinstance(poller, SystemPoller):
         return TrioLoop(poller)

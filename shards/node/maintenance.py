@@ -88,7 +88,7 @@ async def watch_space(space: DiskSpace, engine: Engine, loop: Loop) -> None:
     """Tells the engine how much space is free, and asks it to probe an idle disk. The engine takes no new
     data while the disk is almost full."""
     since = trio.current_time()
-    # Writes use up the reserve of a small disk sooner.
+    # Check a small disk more often, because writes use up its smaller reserve sooner.
     near_s = SPACE_S * max(0.1, space.reserve / RESERVE_BYTES_MAX)
     while True:
         before, now = engine.disk.shortage, trio.current_time()
@@ -131,7 +131,8 @@ async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:
         await trio.sleep(QUOTAS_S)
         if quotas(parts.cluster.settings):
             break
-    # The meter needs the whole client. On this thread, that import would silence the node for 100 ms.
+    # The meter imports the whole client. On the event loop's thread, that import would block the node for 100
+    # ms.
     await trio.to_thread.run_sync(import_module, "quorate.shards.node.quotas")
     from quorate.shards.node.namespace_use import NamespaceUse
     from quorate.shards.node.quotas import QuotaMeter
@@ -195,7 +196,9 @@ async def follow_files(
             log.info("certificates reloaded")
         if is_new or fault != previous:
             remind_at = trio.current_time()
-        is_settled, previous = fault in ("", previous), fault  # Other files may still be being copied.
+        # Report a fault only when it is seen twice in a row, since some of the files may still be being
+        # copied.
+        is_settled, previous = fault in ("", previous), fault
         if is_settled and trio.current_time() >= remind_at:
             remind_at += REMIND_S
             _remind(credentials.files, hosts, fault, news)

@@ -38,29 +38,31 @@ ASK_S: Final = 0.25
 SILENT_S: Final = 30.0
 """A count is stale once a part of it has been missing for this long."""
 BEHIND_S: Final = 900.0
-"""It is also stale once a changed partition has waited this long for its recount."""
+"""A count is stale once a changed partition has waited this long for its recount."""
 PARTITIONS_ASKED: Final = 4096
 """The number of partitions in one request to a node, which then answers in a few milliseconds."""
 PRIMITIVES_ASKED: Final = 4096
 """The number of primitives in one request, which must fit into 64 KiB."""
 FREE: Final = frozenset(type_ for type_, machine in machines().items() if machine.IDLE_MS)
-"""Types that store nothing for a quota, since the cluster removes them when they are idle."""
+"""Primitive types that do not count against storage quotas, since the cluster removes them when they are
+idle."""
 _SIZE_OPS: Final = {
     type_: op
     for type_, machine in machines().items()
     for op, operation in machine.OPERATIONS.queries.items()
     if operation.name == "SIZE"
 }
-"""In all types with partitions, the answer to this query begins with the number of entries."""
+"""The op code of each type's ``SIZE`` query. In all types with partitions, its answer begins with the number
+of entries."""
 
 
 class Usage(NamedTuple):
     """The result of a count."""
 
     used: dict[str, int]
-    """By kind."""
+    """The usage, by kind of quota."""
     incomplete: set[str]
-    """The kinds that lack a part which was never counted."""
+    """The kinds of quota whose usage is only a lower bound, because some part was never counted."""
 
 
 class NamespaceCount:
@@ -70,24 +72,26 @@ class NamespaceCount:
         self._namespace: Final = namespace
         self.primitives: dict[PrimitiveId, Listed] = {}
         self._listed: set[GroupId] = set()
-        """The groups whose names are in ``primitives``."""
+        """The groups whose primitives have been listed in ``primitives``."""
         self._keys: dict[PrimitiveId, dict[int, int]] = {}
-        """By primitive and partition."""
+        """The number of keys, by primitive and partition."""
         self._bytes: dict[GroupId, int] = {}
         self._counted: set[GroupId] = set()
-        """The groups in which all partitions have once been in ``_bytes``."""
+        """The groups for which ``_bytes`` has covered all partitions at least once."""
         self._whole_s = trio.current_time()
-        """When a count last had all its parts."""
+        """The time of the last count that missed no part."""
         self._waited_s = 0
 
     def describe_age(self) -> dict[str, int]:
-        """Returns ``AGE`` and ``STALE``."""
+        """Returns the age of the count in seconds under the key ``AGE``, and under ``STALE`` 1 if that is too
+        old, else 0."""
         silent_s = trio.current_time() - self._whole_s
         is_stale = silent_s > SILENT_S or self._waited_s > BEHIND_S
         return {AGE: int(silent_s) + self._waited_s, STALE: int(is_stale)}
 
     async def count(self, client: Client, nodes: Collection[NodeId], kinds: Collection[str]) -> Usage:
-        """Raises Unavailable if a group goes down meanwhile."""
+        """Counts the namespace's usage for the given kinds of quota. Raises Unavailable if a group goes down
+        meanwhile."""
         shard_map = await client.shard_map()
         down = await _find_down(client, shard_map)
         async with trio.open_nursery() as nursery:
@@ -148,7 +152,8 @@ class NamespaceCount:
         self._listed |= shard_map.groups.keys() - down
 
     async def _count_keys(self, client: Client, id: PrimitiveId, one: Listed, is_down: list[bool]) -> None:
-        """``is_down`` has an item for each partition."""
+        """Updates the number of keys in each reachable partition of a primitive. ``is_down`` says for each
+        partition whether its group is down."""
         sizes = self._keys[id]
         handle: Any = client.open(machines()[one.type].NAME, one.name)
         if not one.partitions:
@@ -161,7 +166,9 @@ class NamespaceCount:
             answer = await client.query(ref, _SIZE_OPS[one.type], [], partition=at)
             sizes[at] = 0 if answer is None else U64.unpack_from(answer.result)[0]
 
-        with trio.move_on_after(ANSWER_S):  # An unused partition needs the group of the name, too.
+        # A query of an unused partition also needs the group that stores the primitive's name, and that group
+        # may be down.
+        with trio.move_on_after(ANSWER_S):
             await together([partial(ask, at) for at in range(one.partitions) if not is_down[at]])
 
     def _note_bytes(self, found: Mapping[str, int], groups: set[GroupId]) -> None:
@@ -190,7 +197,8 @@ async def _find_down(client: Client, shard_map: ShardMap) -> set[GroupId]:
 async def _await_outage(
     client: Client, shard_map: ShardMap, down: set[GroupId], count: trio.CancelScope
 ) -> None:
-    """Ends a count that would wait for ever."""
+    """Cancels ``count`` when a group outside ``down`` goes down, since the count would otherwise wait
+    forever."""
     while True:
         await trio.sleep(2 * RENEW_S)
         if not await _find_down(client, shard_map) <= down:
@@ -208,7 +216,8 @@ async def _read_size(handle: Any) -> int:
 async def _ask_stored(
     client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, Listed]
 ) -> Counter[str]:
-    """Has the nodes recount the bytes, and waits a while for that."""
+    """Asks the nodes to recount the stored bytes, waits up to ``RENEW_S`` for them, and returns their
+    totals."""
     found = await _ask_nodes(client, nodes, primitives, renew=True)
     latest = trio.current_time() + RENEW_S
     while found["due"] and trio.current_time() < latest:
@@ -230,7 +239,8 @@ async def _ask_nodes(
                     use = dict(await client.admin("use", node, renew, question))
                 found["waited_s"] = max(found["waited_s"], use.pop("waited_s", 0))
                 own.update(use)
-        except (ProtocolError, Unavailable, trio.TooSlowError):  # The caller misses its partitions.
+        # Skip this node. The caller notices that its partitions are missing.
+        except (ProtocolError, Unavailable, trio.TooSlowError):
             continue
         for what, count in own.items():
             # While a leadership moves, two nodes may answer for one group.

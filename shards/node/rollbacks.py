@@ -20,14 +20,15 @@ _STARTING: Final = "the node is still applying what the previous active process 
 
 
 class Rollbacks:
-    """Checks the ``Hello`` of each client, for one run of a node."""
+    """Detects a database rollback from the revisions in each client's ``Hello``. Each run of the node has its
+    own instance."""
 
     def __init__(self, engine: Engine, found: Callable[[str], object]) -> None:
         """``found`` is called with a message for the operator when a rollback is detected."""
         self._engine: Final = engine
         self._found: Final = found
         self._started: dict[int, int] | None = None
-        """The revision of each group when the node had caught up."""
+        """The revision of each group at the moment when the node had caught up; None until then."""
 
     def refusal(self, hello: Hello) -> str:
         """Returns the reason why the node must not serve this client now, or ``""`` if it may."""
@@ -37,7 +38,8 @@ class Rollbacks:
             self._started = {group: driver.applying.revision for group, driver in groups.items()}
         if seen is None or shard_map is None or seen.cluster_id != shard_map.cluster_id:
             return ""
-        if engine.boot_id in seen.boot_ids:  # It may have seen more from this node itself.
+        # The client was connected to this run of the node, so it may rightly have seen later revisions.
+        if engine.boot_id in seen.boot_ids:
             return ""
         for group, revision in seen.revisions:
             if self._started is None:

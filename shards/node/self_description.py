@@ -32,7 +32,7 @@ class SelfDescription:
         self._count: Callable[[bytes, bool], Mapping[str, int]] | None = None
 
     def begin(self, node: MeasuredNode) -> None:
-        """Describes these parts from now on."""
+        """Sets the parts of the node that this object describes."""
         self._node = node
 
     def count_with(self, count: Callable[[bytes, bool], Mapping[str, int]]) -> None:

@@ -27,7 +27,8 @@ from quorate.shards.replica.system.state import GROUPS_NAMED_MAX
 from quorate.shards.runtime.process.siblings import foreign_stores, missing_directory
 
 INODES_MIN: Final = 1000
-"""Fewer free ones are only a warning, since some network file systems always report none."""
+"""A node warns if its disk has fewer free inodes than this. It stays ready, since some network file systems
+always report none."""
 _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
 _MISSED_USERS: Final = "it has missed a change of users; check its disk and its link to the leader of group 0"
 
@@ -58,7 +59,8 @@ def _node_checks(node: MeasuredNode, *, was_ready: bool) -> list[Check]:
 
 
 def checks(engine: Engine, *, was_ready: bool = False) -> list[Check]:
-    """The conditions that the engine knows. ``was_ready``: see :class:`MeasuredNode`."""
+    """Returns the readiness checks that depend only on the engine. ``was_ready``: whether all groups of the
+    node have had leaders at some time since it started."""
     formed = engine.shard_map is not None
     leaderless = [
         group
@@ -74,7 +76,8 @@ def checks(engine: Engine, *, was_ready: bool = False) -> list[Check]:
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
     if hung_ms := engine.hung_disks.hung_ms:
-        # If no other node can do better, clients should still come here.
+        # Unless the node is sidelined in favour of a healthier one, it stays ready so that clients still
+        # reach it.
         problem = f"a write has waited {hung_ms // 1000} s for the disk"
         found.append(Check("sync", problem, is_serving=not engine.hung_disks.is_sidelined))
     if not (engine.ready or outlasts) and is_ready(found):
@@ -93,17 +96,20 @@ def _lack_quorums(engine: Engine, leaderless: Sequence[GroupId]) -> bool:
 
 
 def standby_checks(process: OnDatabase) -> list[Check]:
-    """All conditions for a process without a running node to be ready: it could take over."""
+    """Returns the readiness checks of a process without a running node. Such a process is ready if it could
+    take over."""
     is_loading = process.role == "loading" and not process.problem
     cache = "it is being loaded" if is_loading else "it is far behind" if process.is_lagging else ""
     found = [Check("database", process.problem), Check("cache", cache)]
-    # It stays ready, or a rolling update that removes an unused machine would never get on.
+    # A standby that lacks a state machine stays ready. Otherwise a rolling update that removes an unused
+    # state machine would never finish.
     lack = machines_lack(process)
     return [*found, Check("machines", lack, is_serving=True)] if lack else found
 
 
 def machines_lack(process: OnDatabase) -> str:
-    """Names the machines that a standby lacks, and the remedy. Empty if it has all."""
+    """Returns a message that names the state machines that a standby lacks, and the remedy. Returns an empty
+    string if it lacks none."""
     lacked = ", ".join(process.lacked_machines)
     return lacked and (
         f"this process lacks the machine {lacked} of the active process; if that is in use, a takeover ends "
@@ -151,7 +157,8 @@ def _groups_text(what: str, groups: Sequence[int]) -> str:
 
 
 def describe(found: Sequence[Check], *, verbose: bool) -> str:
-    """The answer's text: ``ok``, or a line for each problem. ``verbose``: a line for each check."""
+    """Returns the body of a ``/readyz`` response: ``ok``, or a line for each problem. With ``verbose``, it
+    has a line for each check."""
     failed = not is_ready(found)
     if not verbose and not any(check.problem for check in found):
         return "ok\n"

@@ -45,16 +45,17 @@ from quorate.shards.frontends.monitoring.queue_survey import NodeSurveys
 from quorate.shards.runtime.process.faults import Contained, keep_running
 
 CONNECTIONS_MAX: Final = 64
-"""Only a connection on which a user's request is under way counts as authenticated. So a new connection takes
-the place of the one that has rested for longest, and silent programs cannot keep health checks away."""
+"""The most connections that the endpoint keeps open. A connection counts as authenticated only while a user's
+request is in progress on it. So a new connection evicts the one that has been idle longest, and silent
+clients cannot lock out health checks."""
 REQUEST_S: Final = 10.0
-"""From the first byte of a request to the first byte of its answer."""
+"""The timeout from the first byte of a request to the first byte of its response."""
 IDLE_S: Final = 90.0
 """A connection without a request is closed after this time. Prometheus asks at least once a minute."""
 SEND_S: Final = 10.0
 """A client that reads nothing for this time is disconnected."""
 REQUESTS_MAX: Final = 8
-"""Requests under way on one connection of HTTP/2, including those that the client has reset."""
+"""The most requests in progress on one HTTP/2 connection, including those that the client has reset."""
 HEAD_BYTES_MAX: Final = 16 << 10
 BODY_BYTES_MAX: Final = 64 << 10
 
@@ -65,7 +66,7 @@ App = Callable[[Scope, Receive, Send], Awaitable[None]]
 
 
 class HttpPort:
-    """Serves the operators of one node."""
+    """The HTTP server of a node's admin endpoint: health checks, metrics and the dashboard."""
 
     def __init__(
         self,
@@ -81,13 +82,14 @@ class HttpPort:
         conditions: Callable[[], Sequence[Check]] | None = None,
     ) -> None:
         """``node`` is None while it does not exist yet; then only health checks can be answered. ``hosts``
-        has the names of this host. Requests for other names are refused, so that no web page can have a
-        browser ask here. Numeric addresses always work.
+        has the names of this host. Requests for other names are refused, so that a web page cannot make a
+        browser send requests here (DNS rebinding). Numeric addresses always work.
 
         With ``needs_tls`` the port serves HTTPS with the gate's credentials, to clients with a certificate.
         With ``only_health`` it has only the two health checks. With a ``console`` it serves the dashboard.
         A process that may take over gives ``standby`` and ``certificates`` instead of ``node``: it has
-        metrics, and says at ``/`` what it waits for. ``conditions`` replaces both."""
+        metrics, and says at ``/`` what it waits for. If ``conditions`` is given, ``/readyz`` uses it instead
+        of the checks of the node or the standby."""
         self._standby: Final = standby
         self._certificates: Final = certificates or CertificateNews()
         self._conditions: Final = conditions
@@ -140,7 +142,8 @@ class HttpPort:
             return
         self._open.add(stream)
         try:
-            # Requests are contained by themselves. hypercorn raises all kinds of errors for malformed ones.
+            # Each request handles its own errors. Those caught here come from hypercorn, which raises all
+            # kinds of errors for malformed requests.
             with Contained("a connection to the port for operators", misuse=Exception), stream.work:
                 secured: Any = stream
                 if self._credentials is not None:
@@ -157,7 +160,8 @@ class HttpPort:
             stream.socket.close()
 
     async def _shake_hands(self, visit: Visit, secured: Any) -> bool:
-        """Returns whether that has worked. Records a refused certificate, which hypercorn would not."""
+        """Performs the TLS handshake and returns whether it succeeded. Records a refused certificate, which
+        hypercorn would not do."""
         try:
             with trio.fail_after(REQUEST_S):
                 await secured.do_handshake()
@@ -168,7 +172,8 @@ class HttpPort:
         return True
 
     def _certify(self, visit: Visit, secured: Any) -> str | None:
-        """Tells the door the client's certificate, after the handshake. Returns why it is refused."""
+        """Passes the client's certificate to the connection's admission control, after the handshake. Returns
+        why the certificate is refused, or None if it is accepted or TLS is off."""
         if self._credentials is None:
             return None
         try:
@@ -207,13 +212,14 @@ class HttpPort:
 
     async def _metrics(self, surveys: NodeSurveys, request: Request) -> Response:
         assert self._node is not None
-        # One node speaks for the cluster, since it has to ask all others.
+        # Only the node that leads the cluster reports the cluster's health, since that requires asking all
+        # other nodes.
         console = self._console if self._node.cluster.leads_cluster else None
         health = () if console is None else await console.health()
         parts = []
         for part in exposition(self._node, health, await surveys.take()):
             parts.append(part)
-            await trio.lowlevel.checkpoint()  # The node's own work goes on in between.
+            await trio.lowlevel.checkpoint()  # Let the node's other tasks run between the parts.
         return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
 
     async def _standby_metrics(self, request: Request) -> Response:
@@ -224,11 +230,12 @@ class HttpPort:
     async def _standby_page(self, request: Request) -> Response:
         assert self._standby is not None
         page = _plain(standby_text(self._standby.describe()))
-        page.headers["x-content-type-options"] = "nosniff"  # It quotes the database.
+        # The page quotes text from the database, so browsers must not treat it as HTML.
+        page.headers["x-content-type-options"] = "nosniff"
         return page
 
     async def _live(self, request: Request) -> Response:
-        """The event loop runs, or there would be no answer."""
+        """Always answers ``ok``: any response proves that the event loop is running."""
         return _plain("ok\n")
 
     async def _ready(self, request: Request) -> Response:
@@ -248,21 +255,23 @@ def _plain(text: str, status: int = 200) -> Response:
 
 
 class LimitedStream:
-    """A connection whose steps may take only so long."""
+    """A socket stream with timeouts for receiving a request, for sending and for idling."""
 
     def __init__(self, stream: trio.SocketStream, ended: Callable[[], Awaitable[None]]) -> None:
-        """``ended`` is called when nothing more will arrive."""
+        """``ended`` is called when no more data will arrive."""
         self.socket: Final = stream.socket
         self.work: Final = trio.CancelScope()
-        """Around all that serves the connection. hypercorn's tasks for HTTP/2 do not end with it."""
+        """Encloses all tasks that serve the connection. It is needed because hypercorn's HTTP/2 tasks do not
+        end when the connection closes."""
         self._ended: Final = ended
         self._stream: Final = stream
         self._due_s = trio.current_time() + REQUEST_S
         self._is_asked = True
-        """Whether a request has begun that has no answer yet. The first one must come at once."""
+        """Whether a request has begun that has no response yet. Initially True, so the first request must
+        arrive within ``REQUEST_S``."""
         self._receiving: trio.CancelScope | None = None
         self.requests = 0
-        """How many requests are under way."""
+        """How many requests are in progress."""
 
     async def receive_some(self, bytes_max: int | None = None) -> bytes:
         """Returns no bytes at the end of the connection, or if the client has taken too long."""
@@ -273,18 +282,19 @@ class LimitedStream:
                     self._is_asked = True
                     self._due_s = trio.current_time() + REQUEST_S
                 return bytes(data)
-        # A request that is under way may still finish.
+        # Give a request that is in progress time to finish.
         self.work.deadline = min(self.work.deadline, trio.current_time() + REQUEST_S)
         await self._ended()
         return b""
 
     def abort(self) -> None:
-        """Closes the connection, and ends its work."""
+        """Closes the connection and cancels the tasks that serve it."""
         self.socket.close()
         self.work.cancel()
 
     async def answer(self, send: Send, message: MutableMapping[str, Any]) -> None:
-        """Sends a part of an answer. A client of HTTP/2 can hold that up while it reads all that comes."""
+        """Sends a part of a response, and aborts the connection on a timeout. An HTTP/2 client can stall a
+        response even while it keeps reading from the socket."""
         with trio.move_on_after(SEND_S) as limit:
             await send(message)
         if limit.cancelled_caught:
@@ -303,11 +313,11 @@ class LimitedStream:
             self._receiving.deadline = self._due_s
 
     async def wait_send_all_might_not_block(self) -> None:
-        """Part of the interface of streams."""
+        """Waits until the underlying stream can take more data. Required by trio's stream interface."""
         await self._stream.wait_send_all_might_not_block()
 
     async def send_eof(self) -> None:
-        """Says that nothing more will be sent."""
+        """Closes the sending side of the connection."""
         await self._stream.send_eof()
 
     async def aclose(self) -> None:
@@ -316,11 +326,12 @@ class LimitedStream:
 
 
 class _Unsent(Exception):
-    """The client has broken off, or does not keep to the protocol, so it gets no answer."""
+    """The response could not be sent, because the client disconnected or violated the protocol."""
 
 
 class Guard:
-    """Refuses requests with a foreign host name or a large body, before anything looks at them."""
+    """ASGI middleware that refuses requests with an unknown host name or a large body, before the application
+    sees them."""
 
     def __init__(self, app: App, hosts: Sequence[str]) -> None:
         self._app: Final = app
@@ -331,10 +342,11 @@ class Guard:
         if scope["type"] != "http":
             return  # No page here takes a WebSocket.
         headers: dict[bytes, bytes] = dict(scope["headers"])
-        # Every browser names a host. Checks by HTTP 1.0, such as HAProxy's, need not.
+        # Browsers always send a Host header. HTTP 1.0 health checks, such as HAProxy's, may omit it.
         host = headers.get(b"host", b"localhost").decode("latin-1")
         size = headers.get(b"content-length", b"0")
-        # In HTTP/2 a body needs neither header. Only POST requests have theirs read.
+        # In HTTP/2 a body needs neither content-length nor transfer-encoding. Only the bodies of POST
+        # requests are read, so only those must state a length.
         needs_size = scope["http_version"] == "2" and scope["method"] == "POST"
         refusal: Response | None = None
         if not self._is_own(host):

@@ -15,14 +15,16 @@ from quorate.router.wire.answers import GroupReport
 LOOK_S: Final = 0.05
 """Interval between checks for the new leader."""
 ATTEMPT_S: Final = 1.5
-"""A transfer that has not succeeded in this time is over: a leader gives up after an election timeout."""
+"""A transfer that has not succeeded in this time has failed, because a leader abandons it after an election
+timeout."""
 ATTEMPTS_MAX: Final = 3
-"""The group takes no writes during an attempt, so a node that does not take over is not asked for ever."""
+"""The most transfer requests for one move. The group takes no writes during an attempt, so the attempts must
+be limited."""
 
 
 async def move_leadership(client: Client, ask: Callable[..., Awaitable[Any]], group: int, node: int) -> bool:
-    """Waits until ``node`` has led the group. Returns False if it led already. ``ask`` sends the request, as
-    ``client.admin`` does.
+    """Transfers the group's leadership to ``node``, and waits until that node is seen to lead. Returns False
+    if it was the leader already. ``ask`` sends the request, as ``client.admin`` does.
 
     A request only starts a transfer. The node may miss its turn or lose the election, and the balancer may
     move the leadership on between two checks. So the request is repeated if the node is not seen to lead."""
@@ -36,7 +38,7 @@ async def move_leadership(client: Client, ask: Callable[..., Awaitable[Any]], gr
             if not await client.admin("group-transfer", group, node):
                 return True
         except (Unavailable, Overloaded):
-            continue  # The election is still under way, or the node has fallen behind.
+            continue  # The election is still in progress, or the node has fallen behind.
     await _until_led(client, group, node)
     return True
 

@@ -31,48 +31,50 @@ class ApiCounts(NamedTuple):
 
 
 class OnDatabase(Protocol):
-    """A process of a cluster whose data is in a database. Other nodes do not load the class behind this."""
+    """The status of a process whose cluster keeps its data in a database. It is a protocol so that nodes
+    without a database need not import the implementation."""
 
     @property
     def name(self) -> str:
-        """Its own name. The node has the same name in all processes."""
+        """The name of this process. It differs from the node's name, which all processes share."""
 
     @property
     def role(self) -> str:
-        """``active``, ``standby``, or ``loading`` until its cache has caught up."""
+        """The process's role: ``active``, ``standby``, or ``loading`` until its cache has caught up."""
 
     @property
     def problem(self) -> str:
-        """Why it can neither serve nor take over; empty if it can."""
+        """Why the process can neither serve nor take over; empty if there is no problem."""
 
     @property
     def warning(self) -> str:
-        """What needs an operator, although the process serves; usually empty."""
+        """A problem that needs an operator although the process still serves; usually empty."""
 
     @property
     def commits(self) -> Durations:
-        """How long its commits took."""
+        """The durations of the process's database commits."""
 
     @property
     def is_lagging(self) -> bool:
-        """Whether it is a standby that would need long to take over."""
+        """Whether the process is a standby that is too far behind to take over quickly."""
 
     @property
     def lacked_machines(self) -> list[str]:
-        """The machines of users that the active process knows, and this standby does not."""
+        """The user-defined state machines that the active process has and this standby lacks."""
 
     @property
     def relay_key(self) -> bytes:
-        """The key with which standbys sign the addresses of the clients that they pass on to it."""
+        """The key with which standbys sign the addresses of the clients that they relay to this process."""
 
     def others(self, service: str) -> list[tuple[str, str]]:
-        """The name of each other process that runs, and its address for a service such as ``etcd``."""
+        """Returns the name of each other running process, with its address for a service such as ``etcd``."""
 
     def client_is_ahead(self, text: str) -> None:
-        """A client has seen more than the database had."""
+        """Records that a client has seen newer data than the database holds. ``text`` describes the
+        discrepancy."""
 
     def refresh_reports(self) -> None:
-        """Has the reports of all processes read again before the next sync ends."""
+        """Requests that the reports of all processes be read again before the next sync ends."""
 
     def describe(self) -> Database:
         """The database and all processes as plain values, for the status."""
@@ -85,25 +87,25 @@ class CertificateNews:
 
     def __init__(self) -> None:
         self.ends: list[End] = []
-        """When the certificates in use end."""
+        """When the certificates in use expire."""
         self.flaws: list[str] = []
-        """Their other problems."""
+        """Problems of the certificates in use, other than expiry."""
         self.refusal = ""
-        """Why new files cannot be used, if they cannot."""
+        """Why the new certificate files cannot be used; empty if there is no such problem."""
 
     @property
     def is_refused(self) -> bool:
-        """Whether the previous files stay in use, although there are new ones."""
+        """Whether new certificate files were refused, so that the previous ones stay in use."""
         return bool(self.refusal)
 
     @property
     def warnings(self) -> list[str]:
-        """All problems, present or imminent."""
+        """All current or imminent problems of the certificates."""
         return ([self.refusal] if self.refusal else []) + end_warnings(self.ends) + self.flaws
 
 
 class MeasuredNode(NamedTuple):
-    """A node."""
+    """The parts of a node that its metrics and health checks read."""
 
     name: str
     data: Path
@@ -117,15 +119,16 @@ class MeasuredNode(NamedTuple):
     etcd: dict[str, Callable[[], ApiCounts]]
     """The listeners for the etcd API, by address. They are added as soon as they exist."""
     etcd_alarms: dict[str, Callable[[], list[str]]]
-    """By the same addresses: the names of the alarms that are raised in the key space."""
+    """By the address of each etcd API listener: returns the names of the alarms that are raised in its key
+    space."""
     grpc: Callable[[], ApiCounts] | None
     """None: the node does not serve the gRPC API."""
     database: OnDatabase | None = None
     """None: the node keeps its data on its disk."""
     siblings: frozenset[str] = frozenset()
-    """The further nodes that run on its host."""
+    """The names of the other nodes that run on the same host."""
     was_ready: Callable[[], bool] = bool
-    """Whether all its groups have had leaders at some time since its start."""
+    """Returns whether all groups of the node have had leaders at some time since it started."""
 
     def disk(self) -> DiskSpace:
         """Measures the disk of the node's directory."""

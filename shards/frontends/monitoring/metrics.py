@@ -42,11 +42,11 @@ from quorate.shards.replica.telemetry.counts import BOUNDS_US, CODES, CallCounts
 from quorate.shards.runtime.process.certificate_expiry import first_ends
 
 GROUPS_LISTED_MAX: Final = 256
-"""Metrics of single groups are given for the groups with the lowest numbers, at most so many."""
+"""Per-group metrics cover at most this many groups: those with the lowest numbers."""
 PREFIX: Final = "quorate_"
 T = TypeVar("T")
 Sample = tuple[tuple[str, ...], float | Durations]
-"""The values of the labels, and that of the sample."""
+"""A sample's label values and its value."""
 Reading = Iterable[Sample] | float | Durations | None
 """The samples of a metric with labels, the value of one without, or None if it has no sample now."""
 OUTCOMES: Final[Mapping[int, str]] = {
@@ -54,7 +54,7 @@ OUTCOMES: Final[Mapping[int, str]] = {
 }
 """Names of answer codes."""
 SAMPLES_A_PART: Final = 200
-"""So many samples are encoded without a pause."""
+"""How many samples are encoded before other tasks get to run."""
 _QUEUE: Final = ("namespace", "queue", "prefix", "together")
 _OPTIONAL: Final = ("prefix", "together")
 """Labels that a sample has only if they are not empty."""
@@ -68,9 +68,9 @@ class Groups:
     def __init__(self, node: NodeId, groups: Mapping[GroupId, GroupDriver]) -> None:
         self.roles: Final[dict[str, int]] = dict.fromkeys(ROLES.values(), 0)
         self.lag: Final[dict[int, int]] = {}
-        """By node: how many entries it lacks in the group where it lacks the most."""
+        """By node: the largest number of log entries that it is behind in any group that this node leads."""
         self.failed_calls: Final[Counter[str]] = Counter()
-        """By the class of the state machine."""
+        """The number of failed calls, by the class of the state machine."""
         self.leaderless = self.log_entries = self.apply_lag = 0
         self.sessions = self.waiting = self.queued = self.state_bytes = self.stopped_machines = 0
         for driver in groups.values():
@@ -115,17 +115,17 @@ class Measurement:
 
 
 class DatabaseMeasurement(NamedTuple):
-    """The same for a process with ``--database``. It needs no running node."""
+    """One reading of the metrics of a process with ``--database``. It needs no running node."""
 
     status: Database
     commits: Durations
 
 
 class Family(Generic[T]):
-    """A metric, and the function that reads it. The name gives the type: ``_total`` ends that of a counter,
-    and ``_duration_seconds`` that of a histogram. All others are gauges.
+    """A metric, and the function that reads it. The name determines the type: a counter's name ends in
+    ``_total``, and a histogram's in ``_duration_seconds``. All others are gauges.
 
-    Each scrape has the ``help``. The ``notes`` are Markdown that only the manual adds to it.
+    Every scrape includes the ``help`` text. The ``notes`` are Markdown that only the manual adds to it.
     """
 
     def __init__(
@@ -226,7 +226,7 @@ def _slots(now: Measurement) -> int:
 
 
 def _quota_used(now: Measurement) -> list[Sample]:
-    """The highest share for each kind."""
+    """Returns, for each kind of quota, the highest fraction of its limit that any namespace uses."""
     cluster, highest = now.engine.cluster, dict[str, float]()
     for namespace, limits in quotas({} if cluster is None else cluster.settings).items():
         for kind, used in now.engine.quota_use.get(namespace, {}).items():
@@ -236,7 +236,8 @@ def _quota_used(now: Measurement) -> list[Sample]:
 
 
 def _label_queue(queue: Mapping[str, Any]) -> tuple[str, ...]:
-    """Returns the values of ``_QUEUE``. The prefix tells Celery's queue from a work queue of its name."""
+    """Returns a work queue's values for the labels in ``_QUEUE``. The ``prefix`` label distinguishes a Celery
+    queue from a work queue of the same name."""
     together, name = split_name(queue["name"])
     head, prefix, rest = name.partition(_OF_CELERY)
     return queue["namespace"], rest or name, head + prefix if rest else "", together or ""
@@ -254,7 +255,7 @@ def _list_tasks(now: Measurement) -> Iterator[Sample]:
 
 
 def _of_work_queues(figure: str) -> Callable[[Measurement], Reading]:
-    """Reads one figure of each work queue that has it."""
+    """Returns a reader of one statistic, with a sample for each work queue that has a value for it."""
     return lambda now: [
         (_label_queue(one), one[figure]) for one in _list_figures(now) if one[figure] is not None
     ]
@@ -267,12 +268,13 @@ def _list_consumer_lags(now: Measurement) -> Iterator[Sample]:
 
 
 def _of_grpc(read: Callable[[ApiCounts], int]) -> Callable[[Measurement], Reading]:
-    """Reads a count of the gRPC API, if the node serves it."""
+    """Returns a reader of one count of the gRPC API. It gives no sample if the node does not serve that
+    API."""
     return lambda now: None if now.node.grpc is None else read(now.node.grpc())
 
 
 def _of_etcd(read: Callable[[ApiCounts], int]) -> Callable[[Measurement], Reading]:
-    """Reads a count of each listener for the etcd API."""
+    """Returns a reader of one count of the etcd API, with a sample for each listener."""
     return lambda now: [((address,), read(counts())) for address, counts in now.node.etcd.items()]
 
 
@@ -292,7 +294,8 @@ def _backup_failing(now: Measurement) -> bool:
 
 
 def _in_role(status: Database, role: str, value: float | None) -> float | None:
-    """A sample only in that role and while the database is usable: otherwise the last report may be old."""
+    """Returns ``value`` if the process has that role and the database is usable. Otherwise returns None (no
+    sample), since the last report may be stale."""
     return value if status["role"] == role and not status["problem"] else None
 
 
@@ -860,8 +863,8 @@ DATABASE_FAMILIES: Final[tuple[Family[DatabaseMeasurement], ...]] = (
 def exposition(
     node: MeasuredNode, health: Sequence[Reason] = (), survey: Survey | None = None
 ) -> Iterator[bytes]:
-    """Yields the metrics as text, in small parts. Other work may be done in between. ``health``: the reasons
-    of the cluster's verdict."""
+    """Yields the metrics in the Prometheus text format, in small parts, so that the caller can do other work
+    in between. ``health``: the reasons for the cluster's health verdict."""
     now = Measurement(node, health, survey or Survey())
     for family in FAMILIES:
         yield from _encode_in_parts(family, family.read(now))
@@ -871,8 +874,8 @@ def exposition(
 
 
 def standby_exposition(process: OnDatabase, news: CertificateNews) -> Iterator[bytes]:
-    """The same for a process on a database whose node does not run. It has no ``quorate_ready``, since it is
-    not meant to serve clients."""
+    """Yields the metrics, in the Prometheus text format, of a ``--database`` process whose node is not
+    running. They omit ``quorate_ready``, since such a process is not meant to serve clients."""
     info: list[Sample] = [((process.name, process.describe()["cluster"] or "", VERSION), 1)]
     yield _encode([_metric(_INFO, info)])
     yield _encode(
@@ -891,7 +894,8 @@ def _encode_in_parts(family: Family[T], reading: Reading) -> Iterator[bytes]:
     if not isinstance(reading, Iterable):
         yield _encode([_metric(family, reading)])
         return
-    samples = iter(list(reading))  # The node's state changes between the parts.
+    # Copy the samples first, because the node's state changes between the parts.
+    samples = iter(list(reading))
     yield _encode([_metric(family, islice(samples, SAMPLES_A_PART))])
     while part := list(islice(samples, SAMPLES_A_PART)):
         yield _encode([_metric(family, part)]).split(b"\n", 2)[2]  # Without its HELP and TYPE lines.

@@ -1,5 +1,5 @@
-"""Asks all nodes of a cluster how they are, and who waits for whom, through a client of one of them. For the
-dashboard and the command line."""
+"""Polls all nodes of a cluster for their state and their waiting sessions, through a client connected to one
+node. Used by the dashboard and the command line."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from quorate.router.wire.answers import (
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 
 CONTENDED_GROUPS_MAX: Final = 32
-"""Groups that are asked who waits for whom: those with the most waiting calls."""
+"""How many groups are asked for their waiting sessions. The groups with the most waiting calls are chosen."""
 
 
 class Observed(NamedTuple):
@@ -37,28 +37,30 @@ class Observed(NamedTuple):
     cluster: Cluster | None = None
     """The answer of the leader of group 0; None if it did not answer."""
     contended: Sequence[ClaimedPartition] = ()
-    """The partitions for which sessions wait, those with the most first."""
+    """The partitions for which sessions wait, sorted by the number of claims, highest first."""
     replicas: Mapping[int, Sequence[int]] = MappingProxyType({})
-    """By group: the nodes that should have a replica, as far as a node said. Some may have no node that
-    answers."""
+    """By group: the nodes that should have a replica, according to the shard map. This includes groups none
+    of whose nodes answered."""
 
 
 class Observer:
-    """Remembers up to where it knows each node's journal, and the last answer about waiting sessions."""
+    """Polls a cluster. Between polls it remembers its position in each node's event journal, and each group's
+    last answer about waiting sessions."""
 
     def __init__(self, ids: SessionIds) -> None:
         self._ids: Final = ids
         self._waiting: Sequence[int] = ()
-        """The groups with waiting calls, those with the most first."""
+        """The groups with waiting calls, sorted by the number of those calls, highest first."""
         self._may_ask_waiting = True
-        """False: the user is no administrator, so only the other questions are asked."""
+        """False once the user turns out not to be an administrator; polls then skip the question about
+        waiting sessions."""
         self._contended: Final[dict[int, Sequence[ClaimedPartition]]] = {}
         """By group: the partitions for which sessions wait."""
         self._after: Final[dict[int, tuple[str, int]]] = {}
-        """By node: its start, and the last entry of its journal that is known."""
+        """By node: its boot id, and the last entry of its journal that has been read."""
 
     async def look(self, client: Client, nodes: Sequence[int], limit_s: float) -> Observed:
-        """Asks these nodes, and takes the answers that come within ``limit_s``."""
+        """Polls ``nodes`` and the cluster, and returns the answers that arrive within ``limit_s``."""
         answers: dict[int, NodeObservation] = {}
         cluster: list[Cluster] = []
         replicas: dict[int, Sequence[int]] = {}
@@ -68,7 +70,7 @@ class Observer:
             try:
                 answer: NodeObservation = await client.admin("observe", node, boot, after)
             except QuorateError:
-                return  # It is shown as down unless it answers soon.
+                return  # The node is shown as down unless it answers a later poll soon.
             self._after[node] = answer["journal"]["boot"], answer["journal"]["last"]
             answers[node] = answer
 
@@ -76,7 +78,7 @@ class Observer:
             try:
                 cluster.append(await client.admin("cluster"))
             except QuorateError:
-                return  # Group 0 has no leader at present. The page says so.
+                return  # Group 0 currently has no leader. The dashboard reports that.
 
         async def ask_groups() -> None:
             try:
@@ -86,8 +88,9 @@ class Observer:
             for group, one in groups.items():
                 replicas[int(group)] = [int(node) for _, node in one.replicas]
 
-        # The answers name the groups with waiting calls. Those of the last poll are asked at once, too: a
-        # silent node uses up the whole timeout, and the second step would never begin.
+        # The nodes' answers name the groups with waiting calls, which a second step then asks. The groups
+        # from the previous poll are asked in the first step already: a silent node uses up the whole timeout,
+        # and the second step would never begin.
         previous = self._waiting
         with trio.move_on_after(limit_s):
             async with trio.open_nursery() as nursery:
@@ -102,7 +105,8 @@ class Observer:
                     if group not in previous:
                         nursery.start_soon(self._ask_waiting, client, group)
         waiting = _most(answers)
-        if len(answers) < len(nodes):  # The others may lead the groups that were known.
+        # The nodes that did not answer may lead groups from the previous poll, so keep those groups.
+        if len(answers) < len(nodes):
             waiting += [group for group in previous if group not in waiting]
         self._waiting = waiting[:CONTENDED_GROUPS_MAX]
         contended = [one for group in self._waiting for one in self._contended.get(group, ())]
@@ -110,14 +114,15 @@ class Observer:
         return Observed(answers, cluster[0] if cluster else None, contended, replicas)
 
     async def _ask_waiting(self, client: Client, group: int) -> None:
-        """Asks a group's leader who waits for whom. Until it answers, the last answer is shown."""
+        """Asks a group's leader which sessions hold and wait for its primitives. The previous answer stays
+        until a new one arrives."""
         if not self._may_ask_waiting:
             return
         try:
             found: list[ClaimedPartition] = await client.admin("contended", group)
             await add_names(client, found)
         except PermissionDenied:
-            self._may_ask_waiting = False  # Each refusal is a line in the audit log.
+            self._may_ask_waiting = False  # Stop asking, because each refusal adds a line to the audit log.
             return
         except QuorateError:
             return
@@ -134,7 +139,8 @@ def _most(answers: Mapping[int, NodeObservation]) -> list[int]:
 
 
 async def add_names(client: Client, found: Sequence[OfPrimitive]) -> None:
-    """Adds the names of partitioned primitives, which other groups may have."""
+    """Fills in the missing primitive names of the rows. The name of a partitioned primitive may be stored in
+    another group."""
     owners = (await client.shard_map()).owners
 
     async def ask(one: OfPrimitive) -> None:
@@ -142,7 +148,7 @@ async def add_names(client: Client, found: Sequence[OfPrimitive]) -> None:
         try:
             one["name"] = await client.admin("name", owners[slot], slot, revision) or None
         except QuorateError:
-            return  # It is shown without its name.
+            return  # The primitive is shown without its name.
 
     async with trio.open_nursery() as nursery:
         for one in found:
@@ -153,8 +159,8 @@ async def add_names(client: Client, found: Sequence[OfPrimitive]) -> None:
 async def claims_to(
     ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: PrimitiveDescription, partitions_max: int
 ) -> list[Claim]:
-    """The sessions that hold a primitive, such as a lock, or wait for it: by partition, holders first.
-    ``ask`` is a client's ``admin``, or does the same."""
+    """Returns the claims of the sessions that hold or wait for a primitive, such as a lock: by partition,
+    holders first. ``ask`` sends admin requests, like a client's ``admin`` method."""
     found: list[tuple[int, list[Claim]]] = []
 
     async def ask_partition(at: int, slot: int, group: int) -> None:
@@ -171,7 +177,8 @@ async def claims_to(
 async def list_running(
     ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: PrimitiveDescription
 ) -> list[RunningTask]:
-    """The tasks that workers have taken from a work queue, the longest first. ``ask`` is as above."""
+    """Returns the tasks that workers have taken from a work queue, the longest-running first. ``ask`` sends
+    admin requests, like a client's ``admin`` method."""
     tasks: list[RunningTask] = []
     start: bytes | None = b""
     while start is not None:
@@ -183,7 +190,8 @@ async def list_running(
 
 
 async def clients_of(client: Client, ids: SessionIds, sessions: Iterable[str]) -> dict[str, SessionClient]:
-    """By session, shortened like those given: what its client calls itself, its host and its user."""
+    """Returns the name, host and user of each session's client. ``sessions`` and the keys of the result are
+    shortened session ids."""
     known = [whole for session in sessions if (whole := ids.known(session)) is not None]
     wanted = [bytes.fromhex(session) for session in known]
     found: dict[str, SessionClient] = {}
@@ -193,7 +201,8 @@ async def clients_of(client: Client, ids: SessionIds, sessions: Iterable[str]) -
             clients = await client.admin("clients", node, *wanted)
             found.update((ids.shorten(session), one) for session, one in clients.items())
         except QuorateError:
-            return  # It is down, or runs an older release. The names are an addition.
+            # The node is down, or runs an older release. The clients' names are optional, so ignore it.
+            return
 
     if wanted:
         async with trio.open_nursery() as nursery:

@@ -1,4 +1,5 @@
-"""Collects the figures of many queues page by page, and keeps those that most need an operator."""
+"""Collects the statistics of many queues page by page, and keeps the queues that most need an operator's
+attention."""
 
 from __future__ import annotations
 
@@ -19,9 +20,9 @@ T = TypeVar("T")
 MEASURED_MAX: Final = 500
 """A node's metrics cover this many work queues, as many queues, and as many consumers."""
 SURVEY_S: Final = 4.0
-"""Prometheus gives a scrape ten seconds."""
+"""The timeout of one survey. It fits into the ten seconds that Prometheus allows for a scrape."""
 CPU_SHARE: Final = 0.1
-"""Scrapes share a survey if new ones would take more than this share of the node's time."""
+"""Scrapes reuse the last survey if new surveys would take more than this fraction of the node's CPU time."""
 
 
 class Survey:
@@ -36,7 +37,7 @@ class Survey:
         self.unread_groups = 0
 
     def add(self, page: QueuePage) -> None:
-        """Takes a page's rows. Call :meth:`trim` after the last one."""
+        """Adds a page's rows. Call :meth:`trim` after the last page."""
         self.work_queues.extend(page["work_queues"])
         self.queues.extend(page["queues"])
         self.consumers.extend(page["consumers"])
@@ -58,7 +59,8 @@ class Survey:
 
 
 def _rate_urgency(queue: WorkQueueFigures) -> tuple[float, ...]:
-    """Both alerts must see their queues, so dead letters count like a wait of an hour."""
+    """Returns the sort key for a work queue's urgency. Dead letters count as a wait of one hour, so that the
+    alerts on long waits and on dead letters both keep their queues in the metrics."""
     waited_s = max(queue["oldest_s"] or 0, 3600 if queue["dead"] else 0)
     return waited_s, queue["ready"], queue["dead"], queue["assigned"] + queue["delayed"], queue["submitted"]
 
@@ -72,10 +74,12 @@ class NodeSurveys:
         self._last = Survey()
         self._next_s = 0.0
         self._empty_at: dict[GroupId, int] = {}
-        """The groups that had no queue, each with its applied index. They need not be opened again."""
+        """By group without queues: its applied index at that time. The group is skipped until that index
+        changes."""
 
     async def take(self) -> Survey:
-        """Returns the present figures. The node's own work goes on between the pages."""
+        """Runs a new survey and returns it, or returns the last one if surveys would take too much CPU time.
+        The node's other tasks run between the pages."""
         async with self._turn:
             if trio.current_time() >= self._next_s:
                 began_s, cpu_s = trio.current_time(), time.thread_time()

@@ -1,6 +1,6 @@
 """A node's report for a support bundle: settings, limits, disk and counts.
 
-It names each thing that goes in, so that no key, value or secret can."""
+Every field is listed explicitly, so that no key, value or secret can get into the report."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
         "commands": {str(type_): _calls(calls) for type_, calls in counts.commands.items()},
         "queries": {str(type_): _calls(calls) for type_, calls in counts.queries.items()},
     }
-    if config.admin is not None:  # Otherwise its libraries are not loaded.
+    if config.admin is not None:  # The metrics libraries are loaded only on nodes with an admin endpoint.
         from quorate.shards.frontends.monitoring.metrics import exposition
 
         found["metrics"] = b"".join(exposition(node)).decode()

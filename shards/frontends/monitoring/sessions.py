@@ -11,7 +11,8 @@ from quorate.router.client.client import Client
 from quorate.router.wire.answers import Registration, SessionPage
 
 GROUPS_AT_ONCE: Final = 32
-"""Each page costs round trips between nodes, which may be far apart."""
+"""How many groups are read concurrently. Each page costs round trips between nodes, which may be far
+apart."""
 
 
 class SessionRow(TypedDict):
@@ -29,8 +30,8 @@ class SessionRow(TypedDict):
 async def registrations(
     client: Client, ask: Callable[..., Awaitable[Any]], group: int | None = None
 ) -> AsyncGenerator[Registration, None]:
-    """The registrations of sessions in one group or in all, read page by page. ``ask`` is the client's
-    ``admin``, or does the same."""
+    """Yields the sessions' registrations in ``group``, or in all groups if it is None, reading page by page.
+    ``ask`` sends admin requests, like the client's ``admin`` method."""
     shard_map = await client.shard_map()
     left = [(one, 0) for one in (sorted(shard_map.groups) if group is None else [group])]
     while left:
@@ -44,7 +45,7 @@ async def registrations(
 
 
 def merged(registered: Iterable[Registration]) -> list[SessionRow]:
-    """One row for each session, sorted by id, from its registrations in all groups."""
+    """Returns one row for each session, sorted by id, which sums up its registrations in all groups."""
     sessions: dict[str, list[Registration]] = {}
     for one in registered:
         sessions.setdefault(one["id"], []).append(one)
@@ -63,5 +64,6 @@ def merged(registered: Iterable[Registration]) -> list[SessionRow]:
 
 
 def _waiting(registered: list[Registration]) -> int | None:
-    """For how many answers a session waits. None if a node of an older release does not tell."""
+    """Returns how many calls of a session are waiting, or None if a node of an older release does not report
+    that."""
     return sum(one["waiting"] for one in registered) if all("waiting" in one for one in registered) else None

@@ -20,13 +20,14 @@ def shown_release(told: object) -> str | None:
 
 
 def release_in(answer: Mapping[str, object]) -> str | None:
-    """The version in a node's answer or row. Compiled code would fail on a wrong type in a declared key."""
+    """Returns the sanitized release version in a node's answer or row, or None. It takes an untyped mapping,
+    because compiled code would fail on a wrong type in a TypedDict's key."""
     return shown_release(answer.get("release"))
 
 
 def known_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
-    """By node: the highest feature level that its release supports; 0 if it answers but is too old to tell,
-    and None if no node knows. ``nodes``: those of the cluster, as one node sees them. ``statuses``: the
+    """By node: the highest feature level that its release supports; 0 if it answers but is too old to report
+    it, and None if no node knows. ``nodes``: the cluster's nodes, as one node sees them. ``statuses``: the
     status of each node that answered."""
     heard: dict[int, int] = {}
     for status in statuses.values():

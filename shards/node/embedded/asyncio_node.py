@@ -27,8 +27,9 @@ _NEVER_S: Final = 10 * 365 * 86_400.0
 
 
 class AsyncioNode:
-    """The node of a block. Entering the block waits until the node runs, and leaving it until the thread has
-    ended. If the node fails, the task that entered the block is cancelled and the node's error raised.
+    """An async context manager that runs a node in its own thread. Entering the block waits until the node
+    runs, and leaving it waits until the thread has ended. If the node fails, the task that entered the block
+    is cancelled and the node's error raised.
 
     One task may enter the block and another leave it, as in test frameworks.
     """
@@ -45,7 +46,8 @@ class AsyncioNode:
         self._cancels = 0
         """How often the task was cancelled because the node has failed."""
         self._timer: ref[asyncio.TimerHandle] | None = None
-        """The timer of the :class:`_Stopper`. Only the event loop keeps it."""
+        """A weak reference to the timer that holds the :class:`_Stopper`. Only the event loop keeps that
+        timer alive."""
 
     @property
     def address(self) -> str:

@@ -81,7 +81,8 @@ class NodeThread:
         """Schedules ``call`` on the node's event loop. Raises ConnectionRefusedError if the node does not
         run."""
         token = self._token
-        if token is not None and self.is_alive:  # In a forked child this would wake the parent's event loop.
+        # In a forked child the thread is not alive, and scheduling a call would wake the parent's event loop.
+        if token is not None and self.is_alive:
             with suppress(trio.RunFinishedError):
                 token.run_sync_soon(call, *arguments)
                 return
@@ -93,7 +94,7 @@ class NodeThread:
         error: BaseException | None = None
         try:
             trio.run(self._main)
-        except BaseException as raised:  # Raised again by every caller who waits for a future.
+        except BaseException as raised:  # The futures pass this error on to every caller that waits for them.
             error = raised
         early = error or Unavailable("the node was stopped before it served")
         for future in (self.started, self.ready):

@@ -1,4 +1,4 @@
-"""Ends the transactions across groups that were under way in a backup, or in the stores of survivors.
+"""Ends the cross-group transactions that were in progress in a backup, or in the stores of surviving nodes.
 
 A reservation runs its steps if any group has a decision row for it, and is dropped otherwise. The groups of a
 backup are consistent with each other (``ops/backups/cuts.py``), so this rule applies all of a transaction or
@@ -18,7 +18,7 @@ from quorate.shards.node.offline.ownership import apply_whole
 
 
 def committed_in(applier: Applier) -> set[bytes]:
-    """Returns the ids of the attempts for which a group has decision rows."""
+    """Returns the ids of the transaction attempts for which a group has decision rows."""
     return {attempt for decided in applier.two_phase.decisions.values() for attempt in decided}
 
 
@@ -31,7 +31,9 @@ def settle(applier: Applier, committed: Container[bytes]) -> None:
         for attempt in sorted(applier.reserved[slot].held)
     ]
     for move, frozen in applier.slots.frozen.items():
-        # The move goes on. Either it copies the slots again, or its target has them and settles them alike.
+        # Thaw the move's slots to settle their reservations, then freeze them again so that the move
+        # continues. Either it copies the slots again, or its target already has them and settles them in the
+        # same way.
         if not applier.reserved.keys().isdisjoint(frozen.slots):
             thaw = Move(MoveStep.THAW, move, frozen.attempt, 0, b"")
             freeze = Move(MoveStep.FREEZE, move, frozen.attempt, 0, encode_slots(frozen.slots))

@@ -16,13 +16,13 @@ _REMEMBERED_MAX: Final = 100_000
 
 
 class SessionIds:
-    """Remembers the whole ids of those that were shown."""
+    """Maps the shortened session ids that the dashboard has shown back to the full ids."""
 
     def __init__(self) -> None:
         self._whole: Final[dict[str, str]] = {}
 
     def shorten(self, id: str) -> str:
-        """The part of an id that may be shown."""
+        """Returns the prefix of a session id that may be shown, and remembers the full id."""
         if len(self._whole) >= _REMEMBERED_MAX:
             self._whole.clear()
         self._whole[id[:SESSION_DIGITS]] = id
@@ -34,20 +34,22 @@ class SessionIds:
             row["session"] = self.shorten(row["session"])
 
     async def search(self, client: Client, beginning: str) -> AsyncGenerator[Registration, None]:
-        """The registrations whose ids begin like this, with shortened ids. Further digits are ignored: a
-        search that compared them would tell them, one by one."""
+        """Yields the registrations whose ids start with ``beginning``, with shortened ids. Digits beyond the
+        shown prefix are ignored: otherwise repeated searches could reveal a full id digit by digit."""
         async with aclosing(registrations(client, client.admin)) as found:
             async for one in found:
                 if one["id"].startswith(beginning[:SESSION_DIGITS]):
                     yield {**one, "id": self.shorten(one["id"])}
 
     async def whole(self, client: Client, shown: str) -> str | None:
-        """The id that begins like this; None if there is no such session."""
+        """Returns the full id for a shortened one, and searches the cluster if it is not remembered. Returns
+        None if there is no such session."""
         if shown not in self._whole:
             async with aclosing(self.search(client, shown)) as found:
                 await anext(found, None)
         return self._whole.get(shown)
 
     def known(self, shown: str) -> str | None:
-        """The same, only for ids that were shown."""
+        """Returns the full id for a shortened id that was shown earlier, or None. Does not search the
+        cluster."""
         return self._whole.get(shown)
