@@ -1,8 +1,8 @@
 """Keeps the caches of all groups of a node within one limit.
 
 Groups add what they cache to a shared :class:`CacheBudget`. When it is exceeded, the largest caches are
-trimmed, so a group that needs little keeps what it has. Busy groups take turns this way, and no round frees
-much at once.
+trimmed, so a group that needs little keeps what it has. This way, busy groups are trimmed in turn, and no
+single round has to free much memory.
 
 Replicas also keep recent log entries. Quiesced groups keep none, and the others share a limit.
 """

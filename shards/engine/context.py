@@ -23,7 +23,7 @@ class NodeContext:
     def __init__(self, node: NodeId, boot_id: bytes, settings: EngineSettings, counts: Counts) -> None:
         self.node: Final = node
         self.boot_id: Final = boot_id
-        """Changes with each start of the node."""
+        """A random id that changes with each start of the node."""
         self.settings: Final = settings
         self.groups: Final = Groups()
         self.cluster: Final = KnownCluster()
@@ -37,9 +37,9 @@ class NodeContext:
         self.applying_work: Final = WorkBudget()
         """This round's budget for entries that fire timers or move slots, in all groups together."""
         self.measuring_work: Final = WorkBudget()
-        """Its budget for measuring the rows of snapshots and moving slots."""
+        """This round's budget for measuring the rows of snapshots and of moving slots."""
         self.exporting_work: Final = WorkBudget()
-        """Its budget for reading the rows of moving slots."""
+        """This round's budget for reading the rows of moving slots."""
 
     def begin_round(self) -> None:
         """Renews the budgets of the background jobs; see ``primitives/host/rows/budget.py``."""

@@ -1,8 +1,8 @@
 """Throttles elections. After a start, or when a node is lost, thousands of groups need a leader at once.
 
 If all of them stood for election together, a round would take longer than a leader may be silent. Most new
-leaders would time out again, and the elections would never end. So a node has some elections under way, and
-begins the next one when one of them is over. It has fewer under way if they take long. The other groups get
+leaders would time out again, and the elections would never end. So a node runs a limited number of elections
+at once, and starts another when one ends. It lowers that limit if elections take long. The other groups get
 no ticks and cost nothing, but their replicas vote. The work for each group thus stays the same, however many
 there are and however slow the nodes are.
 
@@ -40,7 +40,7 @@ class Elections:
     elections do not overload the node."""
 
     def __init__(self, context: NodeContext, present: set[NodeId]) -> None:
-        """``present``: this node and the peers that are up. The caller keeps this set up to date."""
+        """``present`` is the set of this node and the peers that are up. The caller keeps it up to date."""
         self._node: Final = context.node
         self._groups: Final = context.groups
         self._election_ticks = context.settings.raft.election_ticks
@@ -122,7 +122,8 @@ class Elections:
         running = self._throttle.running
         mine, others = self._mine, self._others
         leaderless: list[GroupDriver] = []
-        for group, driver in self._groups.awake.items():  # Only a group that is awake can have changed.
+        # Only an awake group can have gained or lost a leader.
+        for group, driver in self._groups.awake.items():
             if driver.replica.has_leader or driver.is_sidelined:
                 if mine or others:
                     mine.pop(group, None)
@@ -143,7 +144,7 @@ class Elections:
             self._check_progress()
         if len(self._mine) + len(self._others) + len(running) <= FEW:
             for driver in (*self._mine.values(), *self._others.values()):
-                self._groups.touch(driver)  # It gets ticks again.
+                self._groups.touch(driver)  # Wakes the group, so that it gets ticks again.
             self._mine, self._others = {}, {}
             running.clear()
 
@@ -179,7 +180,7 @@ class Elections:
         present = [node for node in present if node not in self._drained] or present
         if not present or present[0] == nodes[0]:
             return self._node in nodes[:1]
-        # The groups of a lost node are shared among the others.
+        # The first voter is down or drained, so spread its groups over the other candidates.
         return present[driver.group // len(nodes) % len(present)] == self._node
 
     def _check_progress(self) -> None:

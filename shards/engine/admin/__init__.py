@@ -1,6 +1,7 @@
 """Admin requests. ``router/wire/status.py`` and ``answers.py`` declare the types of their answers.
 
-- ``admin.py``: accepts the requests, and finds the node and the part that serve each. Start reading here.
+- ``admin.py``: accepts the requests, and routes each to the node and the handler that serve it. Start reading
+  here.
 - ``pending_requests.py``: tracks unanswered requests, and sends the replies
 - ``group_admin.py``: groups, their sessions and leaderships
 - ``cluster_admin.py``, ``user_admin.py``: changes of the cluster's state, and of users, roles and tokens

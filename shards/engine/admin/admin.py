@@ -1,4 +1,4 @@
-"""Takes administrators' requests, and finds the node and the part that serve each.
+"""Accepts admin requests, and routes each to the node and the handler that serve it.
 
 An ADMIN frame names an operation and its arguments, and any node accepts it. The table in which the operation
 is listed decides where it runs:
@@ -57,7 +57,8 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 REQUESTS_A_TICK_MAX: Final = 200
 """The maximum number of admin requests that a node accepts between two ticks."""
 CHECKS_A_TICK_MAX: Final = 1000
-"""The separate maximum for ``CHECK_OPERATIONS``, so that they cannot crowd out other requests."""
+"""The maximum number of requests for ``CHECK_OPERATIONS`` that a node accepts between two ticks. These have
+their own limit, so that they cannot crowd out other admin requests."""
 _CHECKED: Final = encode_answer(Code.OK, 0)
 _AT_ONCE: Final = frozenset(("group", "group-transfer"))
 """Operations that skip the ReadIndex round. They concern only the leader's own replica, and are useful while

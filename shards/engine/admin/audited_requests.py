@@ -80,8 +80,8 @@ class AuditedRequests:
             self._end(connection, request, outcome_of(code), text)
 
     def closed(self, connection: int) -> None:
-        """Forgets that the audit log already has a line for the backup that a now closed connection was
-        taking. The connection's unanswered requests are still audited when they end."""
+        """Drops the state of the backup that a closed connection was taking. The connection's unanswered
+        requests are still audited when they end."""
         self._saving.pop(connection, None)
 
     def _end(self, connection: int, request: int, outcome: str, reason: str) -> None:

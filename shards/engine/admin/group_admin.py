@@ -70,7 +70,8 @@ class GroupAdministration:
             "session-end": self._end_session,
             "backup": self._backup,
         }
-        """Operations whose answer needs a log entry or the store."""
+        """The handlers of operations that reply later, because they must first log an entry or read from the
+        store."""
         self.operations: Final = frozenset((*self._values, *self._answered_later))
 
     def run(

@@ -194,8 +194,8 @@ class Observation:
         network links; see ``shards/node/cut_links.py``.
 
         Returns the peers that this node is connected to, its shard map's version, whether access control is
-        on, and a hash of the users and rights that it knows. If the second argument is true, this node
-        returns no leaderships to the asking node for a while.
+        on, and a hash of the users and rights that it knows. If the second argument is true, this node does
+        not transfer any leadership back to the asking node for a while.
         """
         _check(arguments, [int, bool])
         state, asking = self._cluster.state, NodeId(arguments[0])
@@ -214,7 +214,7 @@ class Observation:
 
     def _busiest(self, now_ms: int, arguments: list[Any]) -> Busiest:
         """Serves the admin request ``busiest``, which has no arguments. Returns the primitives, the keys and
-        the sessions with the most calls at this node lately."""
+        the sessions with the highest recent call rates on this node."""
         _check(arguments, [])
         samples, span_s = self._sampled(now_ms * 1000)
         primitives: Counter[tuple[int, PrimitiveId, bytes]] = Counter()
@@ -327,12 +327,14 @@ class Observation:
         return {"namespaces": counted, "following": following}
 
     def _list_queues(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> QueuePage:
-        """Serves the admin request ``queues`` with the arguments ``[cursor]``."""
+        """Serves the admin request ``queues`` with the arguments ``[cursor]``. Returns one page of statistics
+        about the group's work queues, queues and logs."""
         _check(arguments, [bytes])
         return list_queues(driver, now_ms, arguments[0])
 
     def _list_running(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> RunningPage:
-        """Serves the admin request ``running`` with the arguments ``[id slot, id revision, cursor]``."""
+        """Serves the admin request ``running`` with the arguments ``[id slot, id revision, cursor]``. Returns
+        one page of the tasks that workers have taken from the work queue with this id."""
         _check(arguments, [int, int, bytes])
         slot, revision, start = arguments
         return list_running(driver, now_ms, (slot, PrimitiveId(slot, Revision(revision)), 0), start)
@@ -344,7 +346,7 @@ class Observation:
         query = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
         code, _, result = decode_answer(driver.applier.query(query))
         if code != Code.OK:
-            return None  # Its name is in another group.
+            return None  # The primitive's catalog entry is in another group.
         namespace, _, name = decode_name(result)
         return [namespace, name]
 

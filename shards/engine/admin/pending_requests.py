@@ -27,7 +27,8 @@ WAIT_MS: Final = 5000
 UNDER_WAY_MAX: Final = 256
 """The maximum number of pending admin requests at a node."""
 CHECKS_UNDER_WAY_MAX: Final = 4096
-"""The separate maximum for pending ``CHECK_OPERATIONS``, so that they cannot crowd out other requests."""
+"""The maximum number of pending requests for ``CHECK_OPERATIONS``. These have their own limit, so that they
+cannot crowd out other admin requests."""
 NAME_CHARS_SHOWN: Final = 40
 TEXT_CHARS_MAX: Final = 1000
 """The error text in another node's reply is truncated to this length."""
@@ -36,8 +37,9 @@ REFUSED: Final = "this node does not lead the group"
 UNANSWERED: Final = "the group's leader did not answer"
 UNKNOWN: Final = "the group's leader did not answer in time; the change may or may not have taken effect"
 PIECE_BYTES: Final = ENVELOPE_BYTES_MAX - 32
-"""A larger answer goes to another node in pieces, under the negative of its request's number. The reply
-``IN_PIECES`` follows, with the answer's size. An older node ignores the pieces, and passes on that error."""
+"""The largest answer that is sent to another node in one reply. A larger answer is sent in pieces, each under
+the negated request number. The error reply ``IN_PIECES`` follows, with the answer's size. A node of an older
+release ignores the pieces, and passes that error on to its client."""
 IN_PIECES: Final = "the answer is too large for a node of an older release; ask the group's leader"
 _OWN_CONNECTION: Final = -1
 """The placeholder connection number of requests that this node makes on its own behalf."""
@@ -67,7 +69,7 @@ class Waiting:
         """The encoded value to reply with once the request's record is applied. If empty, the reply is
         True."""
         self.changes: Final = changes
-        """How many records the request may have logged by the time of its reply. With none, a missing reply
+        """How many records the request may have logged by the time of its reply. If this is 0, a timeout
         means that nothing has changed."""
         self.asked: Final = asked
         """The request's group, operation and arguments while it waits for a ReadIndex round or for its turn;
@@ -115,7 +117,8 @@ class UnderWay:
         self._waiting: dict[int, Waiting] = {}
         self._checks: Final[set[int]] = set()
         """The numbers of the pending requests whose operation is in ``CHECK_OPERATIONS``."""
-        # Numbers differ from boot to boot: a late reply to a request of the previous boot must match none.
+        # Request numbers start from the boot id, so that a late reply to a request from before a restart
+        # matches no new request.
         self._next = int.from_bytes(boot_id[:4], "big") << 24
 
     # --- Waiting ------------------------------------------------------------------------------------
@@ -237,7 +240,7 @@ class UnderWay:
             self._send_to_peer(waiting.untried.pop(0), Priority.LOG, waiting.section)
         elif (code, text) == (Code.TOO_LARGE, IN_PIECES):
             whole = b"".join(waiting.pieces)
-            if value == pack([len(whole)]):  # Else a piece was lost, and the request's time will run out.
+            if value == pack([len(whole)]):  # A wrong size means a piece was lost; the request times out.
                 self.take(number)
                 self._send(waiting.origin, Code.OK, "", whole)
         else:

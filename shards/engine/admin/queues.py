@@ -1,6 +1,7 @@
-"""Reads the figures of a group's work queues, queues and logs, for metrics and the dashboard.
+"""Reads statistics about a group's work queues, queues and logs, for metrics and the dashboard.
 
-Each call reads one page, which fits into a round. No figure contains a task's value.
+Each call reads one page, which is small enough for one round of the engine's loop. The statistics never
+contain a task's value.
 """
 
 from __future__ import annotations
@@ -18,16 +19,18 @@ from quorate.router.wire.answers import QueuePage, RunningPage, RunningTask
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 NAMES_MAX: Final = 1000
-"""The names that one page passes, of any type."""
+"""The maximum number of catalog names, of any primitive type, that are scanned for one page."""
 QUEUES_MAX: Final = 20
 CONSUMERS_MAX: Final = 100
-"""Of one log. The page only says that there are more."""
+"""The maximum number of consumers that a page lists for one log. If the log has more, the page sets
+``has_more``."""
 RUNNING_MAX: Final = 200
 _TYPES: Final = frozenset((WorkQueueMachine.TYPE, queues.QueueMachine.TYPE, logs.LogMachine.TYPE))
 
 
 def list_queues(driver: GroupDriver, now_ms: int, start: bytes) -> QueuePage:
-    """Returns the page that begins at the cursor ``start``. The driver must lead its group."""
+    """Returns one page of statistics about the group's work queues, queues and logs, starting at the cursor
+    ``start``. This node must lead the group."""
     inspection, time_ms = driver.applier.inspection, driver.get_log_time_ms(now_ms)
     found, following = inspection.list_pinned(_TYPES, start, NAMES_MAX, QUEUES_MAX)
     page: QueuePage = {"work_queues": [], "queues": [], "consumers": [], "following": following}
@@ -92,7 +95,9 @@ def list_running(driver: GroupDriver, now_ms: int, target: Target, start: bytes)
 def _measure_age_s(
     inspection: Inspection, target: Target, time_ms: int, since_ms: int | None
 ) -> float | None:
-    """``time_ms`` is the group's log time, and ``since_ms`` that of the slot."""
+    """Returns the seconds that have passed since ``since_ms``, or None if ``since_ms`` is None. ``time_ms``
+    is the current time on the group's log clock. ``since_ms`` is on the clock of the target's slot, which has
+    an offset from the group's clock."""
     return (
         None if since_ms is None else max(0, time_ms + inspection.get_offset_ms(target[0]) - since_ms) / 1000
     )

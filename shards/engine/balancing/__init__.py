@@ -1,8 +1,8 @@
 """Plans the cluster's next changes, on the leader of group 0.
 
 - ``planner.py``: a pure function that computes the next steps from the cluster's state and observations
-- ``rules.py``: the rules for a group's voters, by which ``status`` judges what the planner has not repaired
-- ``majorities.py``: which groups lack a majority, for the steps that give a node up
+- ``rules.py``: the placement rules for a group's voters; ``status`` reports the groups that still break them
+- ``majorities.py``: which groups lack a majority; checked before a node is marked as lost
 - ``nodes.py``: each node's replicas and load, and which node should get or lose a replica
 - ``disks.py``: which nodes have no room for a group
 - ``leaderships.py``, ``slots.py``: the planner's parts for preferred leaders and for slots

@@ -4,10 +4,11 @@ Neither measurement may grow merely because the node is busy: moving its leaders
 next node look slow. So the time that the process spends on its own work is subtracted from both.
 
 The kernel counts the wait for a CPU, but only on Linux, and not while a process or its virtual machine is
-stopped. Late ticks show those waits. The larger of the two counts.
+stopped. Late ticks show those waits. The larger of the two measurements is used.
 
 A report is ``sync_ms u32 | waiting u16 | running u16`` for each recent period. It carries the whole history,
-so that a new leader of group 0 can judge at once: a slow node causes elections.
+so that a new leader of group 0 can identify slow nodes at once. That matters because a slow node itself
+causes leader changes.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class DelayMeter:
         self._syncs_ms: list[int] = []
         self._wants_sync = True
         self._timed_round = -1
-        """The round whose sync is being timed; -1: none."""
+        """The number of the round whose sync is being timed, or -1 if no sync is being timed."""
         self._requested_ms = 0
 
     def sync_requested(self, now_ms: int, round_number: int) -> None:

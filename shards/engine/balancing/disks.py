@@ -1,4 +1,5 @@
-"""Tells the planner which nodes have no room for a group, and collects what they lack.
+"""Tells the planner which nodes have no disk space for a group's replica, and records how many bytes each
+node lacks.
 
 Measuring all groups all the time would cost too much. So the planner places a replica on any node with some
 room, and the node refuses the snapshot if that is too large (``shards/engine/copying/``). The planner then
@@ -16,7 +17,8 @@ from quorate.shards.engine.balancing.nodes import NodeUse
 from quorate.shards.engine.balancing.steps import Observations
 
 _INCOMING_MAX: Final = 7
-"""Further incoming replicas do not count, since the preview of a plan places all of them at once."""
+"""The maximum number of incoming replicas that count against a node's free disk space. The cap exists because
+the preview of a plan places all replicas at once."""
 
 
 class Lack(NamedTuple):
@@ -24,19 +26,20 @@ class Lack(NamedTuple):
 
     node: NodeId
     size: int
-    """The free bytes that it lacks for the largest of them."""
+    """The additional free bytes that the node needs for the largest replica that it would get."""
     is_needed: bool
-    """Whether a group needs one of them. Otherwise they would only even out the nodes or zones."""
+    """Whether a group depends on one of the replicas that the node would get. If false, those replicas would
+    only balance the nodes or zones."""
 
 
 def tight_nodes(seen: Observations) -> list[NodeId]:
-    """The nodes that may have no room for some group. Usually there are none."""
+    """Returns the nodes whose disks may be too full for a replica of some group. Usually there are none."""
     largest = max(seen.sizes.values(), default=0)
     return [node for node, one in seen.rooms.items() if one.room.lacks_for_replica(largest, _INCOMING_MAX)]
 
 
 class Disks:
-    """The nodes' disks during one plan."""
+    """Checks the nodes' free disk space during one planning pass, and records which nodes lack space."""
 
     def __init__(self, seen: Observations, uses: Mapping[NodeId, NodeUse]) -> None:
         self._rooms: Final = seen.rooms
@@ -50,7 +53,8 @@ class Disks:
         )
 
     def cramped(self, group: GroupId) -> list[NodeId]:
-        """The nodes that have no room for a replica of the group, beside those that they are receiving."""
+        """Returns the nodes that have no disk space for a replica of the group, on top of the replicas that
+        they are already receiving."""
         return [use.id for use in self._tight if self._lacking(use.id, group, use.incoming)]
 
     def has_refused(self, node: NodeId, group: GroupId) -> bool:
@@ -58,12 +62,12 @@ class Disks:
         return node in self._rooms and group in self._rooms[node].refused
 
     def note(self, node: NodeId, group: GroupId, *, is_needed: bool) -> None:
-        """Notes that a node of :meth:`cramped` would have got a replica of the group. It lacks nothing if it
-        only has to finish its other replicas first."""
+        """Records that ``node`` would have received a replica of the group if it had enough disk space.
+        Records nothing if the replica would fit once the node has finished receiving its other replicas."""
         if size := self._lacking(node, group):
             known = self._lacks.get(node, Lack(node, 0, False))
             self._lacks[node] = Lack(node, max(known.size, size), known.is_needed or is_needed)
 
     def lacks(self) -> list[Lack]:
-        """What :meth:`note` has collected."""
+        """Returns the recorded shortfalls of disk space, sorted by node."""
         return sorted(self._lacks.values())

@@ -104,7 +104,8 @@ class Growth:
         self._settings: Final = context.settings
         self._serves_backup: Final = serves_backup
         self._since_ms: int | None = None
-        """Since when the nodes have outnumbered the groups and all been up, as far as this leader knows."""
+        """The time since which this leader has seen more nodes than groups, with all nodes up. None while
+        that is not the case."""
         self._obstacles: Final[dict[NodeId, int]] = {}
 
     # --- Every node ---------------------------------------------------------------------------------
@@ -123,7 +124,7 @@ class Growth:
 
     def _has_old_client(self) -> bool:
         for driver in self._groups.values():
-            applier = driver.applying.opened  # A state with sessions is always open.
+            applier = driver.applying.opened  # An applier that has sessions is always open.
             if driver.leads and applier is not None:
                 for session in applier.session_table.alive.values():
                     if not session.count & FOLLOWS_MOVES:

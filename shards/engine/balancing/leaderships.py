@@ -1,11 +1,12 @@
-"""Evens out which node each group prefers as its leader: first the number of groups on each host, then on
-each node, then their load.
+"""Balances the groups' preferred leaders: first the number of leaderships per host, then per node, then the
+nodes' load.
 
 If a zone is preferred, its nodes get all groups that they have a replica of, and only they are evened out.
 Drained nodes keep only the groups that no other node could lead.
 
 Only the order of a placement changes, so no data moves. A node with too many groups may share none with the
-node that has too few. Then the surplus is passed on along a path of nodes, by one group each.
+node that has too few. The surplus then travels along a chain of nodes, in which each node hands one group to
+the next.
 """
 
 from __future__ import annotations
@@ -21,10 +22,11 @@ from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
 Change = tuple[GroupId, Placed, str]
 LOAD_MIN: Final = 200
-"""Nodes whose loads differ by fewer commands a second are left as they are."""
+"""Leaderships move to balance load only if two nodes' loads differ by more than this many commands per
+second."""
 LOAD_SHARE: Final = 0.25
-"""Loads must also differ by more than this fraction of the busier node's load before leaderships move. Loads
-vary, and leaderships should be stable."""
+"""Leaderships move to balance load only if two nodes' loads differ by more than this fraction of the busier
+node's load. Loads vary, and leaderships should be stable."""
 
 
 def even_out_leaderships(

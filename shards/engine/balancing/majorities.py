@@ -1,4 +1,4 @@
-"""Finds the groups that lack a majority. The cluster must not give up a node that such a group needs."""
+"""Finds the groups that lack a majority. A node that such a group needs must not be marked as lost."""
 
 from __future__ import annotations
 

@@ -81,7 +81,7 @@ def absent_nodes(state: ClusterState) -> set[NodeId]:
 
 
 def replicas_wanted(state: ClusterState) -> int:
-    """The number of replicas of each group, if there are enough nodes."""
+    """Returns the configured number of replicas per group. A cluster with too few nodes keeps fewer."""
     wanted: int = state.settings.get(Setting.REPLICAS, REPLICAS_DEFAULT)
     return wanted
 
@@ -185,7 +185,8 @@ class Candidates:
         self._successors: Final[dict[NodeId, NodeUse]] = {}
         """Maps the id of each replaced node to the node that takes over its replicas."""
         self._up: Final[dict[str, list[NodeUse]]] = {}
-        """Like ``by_zone``, but including the nodes that are at their limit of incoming replicas."""
+        """For each zone: its active nodes that are up. Unlike ``by_zone``, this includes nodes at their limit
+        of incoming replicas, unless their disks are full."""
         self.by_zone: Final[dict[str, list[NodeUse]]] = {}
         self.least: Final[dict[str, int]] = {}
         """For each zone: the number of replicas on its emptiest candidate node."""

@@ -36,7 +36,8 @@ def whole_plan(state: ClusterState, seen: Observations, steps_max: int) -> list[
     steps = plan_drain(state, seen)
     if steps:
         state = carried_out(state, steps)
-    # Reuse one planner: it caches the slots' target owners, and computing them blocks the node for long.
+    # Reuse one planner: it caches the slots' target owners, whose computation blocks the node for a long
+    # time.
     slots = SlotPlanner()
     for _ in range(ROUNDS_MAX):
         following = [*plan_members(state, seen, limits), *slots.plan(state, limits)]

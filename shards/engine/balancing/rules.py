@@ -1,5 +1,5 @@
-"""The rules for the voters of a group. The planner repairs a group that breaks one, and ``status`` names it
-until then."""
+"""The placement rules for a group's voters. The planner repairs a group that breaks a rule, and ``status``
+lists the group until it is repaired."""
 
 from __future__ import annotations
 
@@ -48,7 +48,8 @@ class Rules:
         return ""
 
     def critical_zones(self) -> list[str]:
-        """The zones without which some group has no majority. Empty unless there are several zones."""
+        """Returns the zones whose failure would leave some group without a majority. Returns an empty list if
+        the cluster has only one zone."""
         if not self._has_zones:
             return []
         distinct = {

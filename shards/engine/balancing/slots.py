@@ -43,7 +43,7 @@ class SlotPlanner:
 
     def __init__(self) -> None:
         self._request: tuple[object, ...] = ()
-        """The request, and the number of groups, when ``_wanted`` was computed."""
+        """The inputs from which ``_wanted`` was computed: the requested work, and the number of groups."""
         self._wanted: list[int] = []
         """The group that should own each slot."""
         self._owners: list[int] = []

@@ -1,11 +1,11 @@
-"""Judges which nodes are slow, for both ``status`` and the balancer, and drains one of their hosts.
+"""Detects slow nodes, for both ``status`` and the balancer, and drains the host of one slow node at a time.
 
 A node is slow if it was far worse than the median node of the other hosts in nearly all recent periods
-(``delays.py``). So a short pause does not count, and no node is slow when all are.
+(``delays.py``). So a short pause does not count, and if all nodes are equally slow, none is flagged.
 
-The trap is that a drained node has less to do, and may look healthy. It therefore stays drained until it has
-not been slow for ``HOLD_S``, and that time doubles with each drain. No other host is drained meanwhile. A new
-leader of group 0 restarts that timer.
+A drained node has less to do, so it may look healthy even if it is not. It therefore stays drained until it
+has not been slow for ``HOLD_S``, and that time doubles with each drain. No other host is drained meanwhile. A
+new leader of group 0 restarts that timer.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ SLOW_PERIODS_MIN: Final = PERIODS - 1
 SLOWER_TIMES: Final = 5
 SYNC_MS_MIN: Final = 50
 WAITING_MIN: Final = 400
-"""A node counts as short of CPU only if it waits for one for at least this many thousandths of the time."""
+"""A node counts as starved of CPU only if it waits for a CPU for at least this many thousandths of the
+time."""
 HOLD_S: Final = 600
 DOUBLINGS_MAX: Final = 4
 FORGET_S: Final = 86_400

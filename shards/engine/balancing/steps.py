@@ -11,7 +11,7 @@ from quorate.shards.engine.copying.wire import RoomReport
 from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
 
 SPARE_AFTER_S: Final = 300
-"""How long a node is away before a spare takes over, unless the cluster has another setting."""
+"""The default for how many seconds a node must be down before a spare replaces it."""
 Placed = tuple[PlacedReplica, ...]
 
 
@@ -42,11 +42,13 @@ class Observations(NamedTuple):
     slow: Mapping[NodeId, str] = MappingProxyType({})
     """The slow nodes, each with the cause."""
     calm_s: float = 0.0
-    """The time since the balancer drained or undrained a host, or since the drained one was last slow."""
+    """The seconds since the balancer last drained or undrained a host, or since the drained host was last
+    slow."""
     rooms: Mapping[NodeId, RoomReport] = MappingProxyType({})
-    """The room on the disk of each node that has reported it."""
+    """The latest report of free disk space from each node that has sent one."""
     sizes: Mapping[GroupId, int] = MappingProxyType({})
-    """The size of each group that has lately been too large for a node. Other sizes are not known."""
+    """The size in bytes of each group that was recently too large for a node's disk. The sizes of other
+    groups are unknown."""
     full: frozenset[NodeId] = frozenset()
     """The nodes whose disks are full."""
 
@@ -57,7 +59,7 @@ class Step(NamedTuple):
     record: bytes
     reason: str
     group: GroupId | None = None
-    """The group whose replicas change."""
+    """The group whose placement this step changes; None for other steps."""
     placed: tuple[PlacedReplica, ...] = ()
     """The new placement of ``group``."""
 

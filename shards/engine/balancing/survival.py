@@ -1,7 +1,8 @@
 """Computes a placement's fault tolerance: how many nodes, hosts and zones may fail.
 
-A group survives a failure if a majority of its voters is still up afterwards. The planner chooses between
-steps by this rule, commands warn by it, and ``status`` reports it. Hosts without a zone count as one zone.
+A group survives a failure if a majority of its voters is still up afterwards. The planner uses this measure
+to choose between steps, commands base their warnings on it, and ``status`` reports it. Hosts without a zone
+count as one zone.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ class Survival(NamedTuple):
     costing its majority. A greater tuple is better."""
 
     nodes: int
-    """Negative if the group has no majority now."""
+    """How many more nodes may fail. Negative if the group has no majority now."""
     hosts: int
     zones: int
 
@@ -39,7 +40,7 @@ def survival(voters: Sequence[Location]) -> Survival:
 
 
 def critical_zones(voters: Sequence[Location]) -> set[str]:
-    """The zones without which a group with these voters has no majority."""
+    """Returns the zones whose failure would leave a group with these voters without a majority."""
     margin = survival(voters).nodes
     counts = Counter([voter.zone for voter in voters if voter.is_up])
     return {zone for zone, count in counts.items() if count > margin}

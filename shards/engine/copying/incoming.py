@@ -1,4 +1,4 @@
-"""Decides which copies may come to this node's disk."""
+"""Decides which incoming copies (snapshots and slot moves) fit on this node's disk."""
 
 from __future__ import annotations
 
@@ -13,26 +13,26 @@ from quorate.shards.replica.interfaces.effects import Priority
 
 JUDGE_MS: Final = 100
 LAPSE_MS: Final = 5000
-"""A request that was not repeated for this long is forgotten."""
+"""A request for disk space expires if its sender has not repeated it for this long."""
 WARY_MS: Final = 600_000
-"""For this long after a copy has run out of room, it must find more room than it requests. The store also
-frees the space of removed rows sooner for this long."""
+"""For this long after a copy has run out of disk space, it is admitted again only if there is more free space
+than it requests. During this time, the store also reclaims the space of deleted rows sooner."""
 SHOWN_MAX: Final = 256
 
 
 class _IncomingCopy:
-    """A copy that is coming to this node, or waits for room."""
+    """A snapshot or slot move that this node is receiving, or that waits for disk space here."""
 
     def __init__(self, request: SpaceRequest) -> None:
         self.request = request
         self.size = 0
-        """The space that all its rows take on this disk."""
+        """The bytes that all rows of the copy will take on this node's disk."""
         self.heard_ms = 0
         self.is_granted = False
         self.extra = 0
-        """Bytes that it needs beyond its request, since it has run out of room before. Without them, a copy
-        would start again for ever if it takes more than it requests, or if other processes copy to the
-        disk."""
+        """A safety margin in bytes, added to the request after the copy has run out of disk space. Without
+        the margin, a copy would restart forever if it takes more space than it requests, or if other
+        processes write to the same disk."""
         self.extra_until_ms = 0
 
     @property
@@ -49,7 +49,7 @@ class _IncomingCopy:
 
     @property
     def needed(self) -> int:
-        """The bytes that it has yet to put on the disk."""
+        """The bytes that the copy has yet to write to this node's disk."""
         request = self.request
         if not self.is_running:
             return self.size + self.extra
@@ -57,13 +57,15 @@ class _IncomingCopy:
 
 
 def _precedence(copy: _IncomingCopy) -> tuple[bool, int, int]:
-    """Running copies come first, and then snapshots, since groups lack a replica until those end. All nodes
-    use one order, or two moves could each hold room that the other needs."""
+    """Returns the sort key for granting disk space. Running copies come first, and snapshots come before slot
+    moves, since a group lacks a replica until its snapshot ends. All nodes use the same order; otherwise two
+    moves could each hold space that the other needs."""
     return not copy.is_running, copy.request.move, copy.request.group
 
 
 class IncomingCopies:
-    """The copies that other nodes, or this one, want to put on this node's disk."""
+    """Grants or refuses disk space to the snapshots and slot moves that are to be stored on this node. Their
+    sender may be a peer or this node itself."""
 
     def __init__(self, context: NodeContext, *, abandon_snapshot: Callable[[GroupId], None]) -> None:
         """``abandon_snapshot`` deletes the rows that have arrived for a group's snapshot."""
@@ -85,8 +87,8 @@ class IncomingCopies:
             self._outbox.peer(node, Priority.CONTROL, encode_grant(request.number, is_granted))
 
     def take(self, now_ms: int, node: NodeId, request: SpaceRequest) -> bool | None:
-        """Notes a request of ``node``. Returns whether the copy fits, or None if its size is not known
-        yet."""
+        """Records a request from ``node`` for disk space. Returns whether the copy fits, or None if its size
+        is not known yet."""
         key = node, request.number
         copy = self._copies.get(key)
         is_new = copy is None or (copy.request.size, copy.request.stored) != (request.size, request.stored)
@@ -98,11 +100,11 @@ class IncomingCopies:
         return copy.is_granted if copy.is_measured else None
 
     def forget(self, node: NodeId, number: int) -> None:
-        """Frees the room of a copy that has ended."""
+        """Releases the disk space that was reserved for a copy that has ended."""
         self._copies.pop((node, number), None)
 
     def tick(self, now_ms: int) -> None:
-        """Forgets lapsed requests, and holds the others against the free space."""
+        """Drops expired requests, and checks the remaining requests against the free disk space."""
         if self._copies and now_ms >= self._judge_at_ms:
             self._copies = {
                 key: copy for key, copy in self._copies.items() if now_ms - copy.heard_ms < LAPSE_MS
@@ -145,7 +147,7 @@ class IncomingCopies:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether a copy is waiting for room."""
+        """Whether any incoming snapshot or slot move is waiting for disk space."""
         return bool(self._copies) and any(copy.is_refused for copy in self._copies.values())
 
     @property
@@ -157,7 +159,7 @@ class IncomingCopies:
         return room.lacks(sum([copy.needed for copy in copies]))
 
     def report(self) -> RoomReport | None:
-        """What the balancer must know of this disk; None if the disk has no limit."""
+        """Returns this node's report of its disk space for the balancer, or None if the disk has no limit."""
         room, copies = self._disk.room, self._copies.values()
         if room is None:
             return None
@@ -168,7 +170,7 @@ class IncomingCopies:
         return RoomReport(room._replace(spare=room.spare - promised), refused)
 
     def describe(self) -> list[IncomingCopy]:
-        """The copies, for the node's status."""
+        """Describes the incoming snapshots and slot moves, for the node's status."""
         return [
             {
                 "group": copy.request.group,

@@ -1,4 +1,5 @@
-"""Limits how fast snapshots, backups and hashes of states go, so that clients are served meanwhile."""
+"""Limits the rate of snapshots, backups and state hashing, so that clients are still served while they
+run."""
 
 from __future__ import annotations
 
@@ -8,7 +9,8 @@ ROW_COST_BYTES: Final = 768
 """The rate limit charges this many extra bytes for each row, since small rows take more CPU time than their
 size suggests."""
 _ARREARS_US: Final = 2000
-"""A late part may make up for at most this much lost time, since a node never wakes exactly on time."""
+"""Work that starts late may catch up on at most this much lost time. This is needed because a node never
+wakes exactly on time."""
 
 
 class Pace:

@@ -1,4 +1,5 @@
-"""The sections by which nodes agree on room for copies. Only peers that know ``LEVEL_OF_CLAIMS`` get them."""
+"""The messages with which nodes reserve disk space for snapshots and slot moves. They are sent only to peers
+that support the feature level ``LEVEL_OF_CLAIMS``."""
 
 from __future__ import annotations
 
@@ -13,39 +14,40 @@ from quorate.shards.replica.messages.wire import SectionKind, section
 
 
 class Stage:
-    """The stages of a request. They are sent between nodes, so never renumber them."""
+    """The stages of a request for disk space. They are sent between nodes, so never renumber them."""
 
     MEASURING: Final = 0
-    """The size is not known yet, so the request only tells that a copy will come."""
+    """The size is not known yet, so the request only announces that a copy will come."""
     MEASURED: Final = 1
     STARTED: Final = 2
-    """All nodes have granted the request. Until then, a node may give the room to a more urgent copy."""
+    """All nodes have granted the request. Until then, a node may give the disk space to a more urgent
+    copy."""
     ENDED: Final = 3
 
 
 class SpaceRequest(NamedTuple):
-    """A sender's request for room, and its progress."""
+    """A sender's request for disk space for one snapshot or slot move, with the progress of that copy."""
 
     number: int
-    """Tells the copies of one sender apart."""
+    """Identifies the copy among those of the same sender."""
     stage: int
     group: GroupId
     """The group that gets the rows."""
     move: int
     """The id of the slot move; 0 for a snapshot."""
     size: int
-    """The size of the rows."""
+    """The total size in bytes of the rows to copy."""
     stored: int
-    """The space that they take on the sender's disk. It is less than ``size`` if they compress well."""
+    """The bytes that the rows take on the sender's disk. This is less than ``size`` if they compress well."""
     copied: int
-    """How much of ``size`` is sent."""
+    """How many of the ``size`` bytes have been sent."""
 
 
 class RoomReport(NamedTuple):
-    """What the leader of group 0 must know of a node's disk to place replicas."""
+    """A node's report of its disk space, which the leader of group 0 uses to place replicas."""
 
     room: Room
-    """The room that granted copies leave."""
+    """The disk space that remains after subtracting the space reserved for granted copies."""
     refused: Mapping[GroupId, int]
     """The groups whose snapshots do not fit, each with the size that the node expects."""
 
@@ -74,7 +76,8 @@ def encode_grant(number: int, is_granted: bool) -> bytes:
 
 
 def decode_grant(payload: bytes) -> tuple[int, bool]:
-    """Returns the number of the request, and whether it is granted. Raises ProtocolError."""
+    """Decodes the payload of a GRANT section. Returns the number of the request for disk space, and whether
+    it is granted. Raises ProtocolError."""
     if len(payload) != _GRANT.size:
         raise ProtocolError("a malformed GRANT section")
     number, is_granted = _GRANT.unpack(payload)
@@ -82,7 +85,7 @@ def decode_grant(payload: bytes) -> tuple[int, bool]:
 
 
 def encode_room(report: RoomReport) -> bytes:
-    """Encodes a SPARE section."""
+    """Encodes a node's report of its disk space as a SPARE section."""
     refused = [_REFUSED.pack(group, size) for group, size in report.refused.items()]
     return section(SectionKind.SPARE, _ROOM.pack(*report.room) + b"".join(refused))
 
