@@ -1,4 +1,5 @@
-"""Locks, as users call them. ``handles/holding.py`` explains why a holder learns of a lost lock first."""
+"""The client API of locks. ``handles/holding.py`` explains why a holder learns that it has lost a lock before
+another client can acquire it."""
 
 from __future__ import annotations
 
@@ -36,7 +37,8 @@ from quorate.primitives.wire.records import U64, Answer
 
 
 class _Entries:
-    """The grants of one caller that holds a reentrant lock. The last one to end releases the lock."""
+    """Tracks the grants of one caller that holds a reentrant lock. Releasing the last grant releases the
+    lock."""
 
     __slots__ = ("_grants", "_made", "_of_client", "_place", "lease", "token")
 
@@ -45,7 +47,8 @@ class _Entries:
         self._of_client: Final = of_client
         self._place: Final = place
         self._grants: Final[set[int]] = set()
-        """The numbers of the grants that are not released. A grant that the caller dropped stays."""
+        """The numbers of the unreleased grants. A grant that the caller discards without releasing it stays
+        in this set."""
         self._made = 0
         self.token: Final = token
         self.lease: Final = lease
@@ -57,7 +60,7 @@ class _Entries:
         return self._made
 
     def leave(self, number: int) -> bool:
-        """Removes the grant of that number. Returns whether none is left. May be repeated."""
+        """Removes the grant with this number, and returns True if no grant is left. Idempotent."""
         self._grants.discard(number)
         if not self._grants and self._of_client.get(self._place) is self:
             del self._of_client[self._place]
@@ -69,7 +72,7 @@ _SEVERAL: Final = "it concerns several locks: give a step for each"
 _Place = tuple[str, str, object]
 """Namespace and name of a lock, and a weak reference to the caller that holds it."""
 _ENTERED: Final[weakref.WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] = weakref.WeakKeyDictionary()
-"""By client: the tasks and threads that are in reentrant locks."""
+"""For each client, the reentrant locks that its tasks and threads hold."""
 
 
 class Grant(Fence):
@@ -109,7 +112,8 @@ class Grant(Fence):
 
 
 class Lock(Handle, Acquirer[Grant]):
-    """One holder at a time among all clients of the cluster, first come, first served.
+    """A distributed mutex: it has one holder at a time among all clients of the cluster, first come, first
+    served.
 
     ``async with client.lock("name") as grant:`` holds the lock for a block. If the client cannot reach the
     cluster for its session timeout, it loses its lease: the block is cancelled and SessionLost raised, unless
@@ -130,8 +134,9 @@ class Lock(Handle, Acquirer[Grant]):
     growing; only listings, ``exists`` and positions show the removal.
 
     In Python, a reentrant lock belongs to its calling task or thread. A call under ``asyncio.wait_for``
-    belongs to the waiting caller. One under ``create_task``, ``gather`` or ``shield`` does not, unless
-    Python 3.11 waits for it with ``wait_for``. Do not keep a reentrant lock while its thread returns to a
+    belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` does not belong to
+    that caller, unless Python 3.11 waits for it with ``wait_for``. Do not keep a reentrant lock while its
+    thread returns to a
     pool: the pool's next job would hold the lock, too.
 
     <!-- runnable -->
@@ -188,7 +193,8 @@ class Lock(Handle, Acquirer[Grant]):
         return Grant(self._port, self._ref, entries.token, entries.lease, entries)
 
     async def _acquire(self, *, wait: bool) -> tuple[int, Lease] | None:
-        """Asks the cluster for the lock. Returns the token, and the lease that it depends on."""
+        """Asks the cluster for the lock. Returns the fencing token and the lease that the lock depends on, or
+        None if the lock was not granted."""
         if self._delay_ms:
             args = [wait, self._delay_ms]
             answer = await self._port.command(self._ref, Op.ACQUIRE_DELAYED, args, deferred=True)
@@ -216,7 +222,7 @@ class Lock(Handle, Acquirer[Grant]):
 
 
 class _Leases:
-    """The leases of several grants, as one that is lost with the first of them."""
+    """Combines the leases of several grants into one lease, which is lost as soon as any of them is lost."""
 
     def __init__(self, leases: Sequence[Lease]) -> None:
         self._leases: Final = leases
@@ -298,7 +304,7 @@ class HeldLocks(Held):
 
     @single_request(WRITE)
     async def release(self) -> bool:
-        """If one lock is lost, releases the others.
+        """Releases all locks. If one of them is lost, releases the others and returns False.
 
         :meta private:
         """
@@ -311,7 +317,7 @@ class HeldLocks(Held):
 
     async def _send_release(self) -> Answer:
         not_in_transactions(self._port, _SEVERAL)
-        # Together, so that a cancelled caller has sent all of them.
+        # Send the releases concurrently, so that all of them are sent even if the caller is cancelled.
         answers = await together([grant._send_release for grant in self._grants])
         return next((answer for answer in answers if answer.code != Code.OK), answers[0])
 
@@ -365,7 +371,7 @@ class Locks(Acquirer[HeldLocks]):
                     return None
             return HeldLocks(self._port, grants)
         except BaseException as error:
-            with anyio.CancelScope(shield=True):  # Each takes a second at most.
+            with anyio.CancelScope(shield=True):  # Each release takes at most a second.
                 await together([partial(grant._release_after_error, error) for grant in grants])
             raise
 

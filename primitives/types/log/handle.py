@@ -1,4 +1,4 @@
-"""Logs, as users call them."""
+"""The client API of logs."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class EntriesMissed(QuorateError):
 
 
 class _Restored(Compacted):
-    """The cluster was restored from a backup, or recovered, since the last page."""
+    """Raised when the cluster was restored from a backup, or recovered, since the last page was read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,11 +70,11 @@ class LogEntry(Generic[V]):
     """An entry of a log."""
 
     index: int
-    """Its place in the log, from 0. It never changes."""
+    """The entry's position in the log, counted from 0. It never changes."""
     value: V
-    """A ``quorate.Unreadable`` if the bytes are not a valid value."""
+    """The entry's value, or a ``quorate.Unreadable`` if the stored bytes cannot be decoded."""
     revision: int
-    """The revision of its append."""
+    """The revision at which the entry was appended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class LogInfo:
     max_entries: int | None = None
     max_bytes: int | None = None
     max_age: float | None = None
-    """The retention limits, see :meth:`Log.retain`; None: no limit."""
+    """The retention limits, as set by :meth:`Log.retain`. None means no limit."""
 
 
 def _number(index: bytes) -> int:
@@ -109,14 +109,15 @@ class _Pages(AsyncIterator[LogEntry]):
     def __init__(
         self, log: Log, source: Source, start: int, *, may_skip: bool, follows: bool = False
     ) -> None:
-        """``follows``: notices if the cluster is restored from a backup, which has fewer entries. New ones
-        then get the indexes of those that were lost."""
+        """With ``follows``, the reader detects that the cluster was restored from a backup. A restored log
+        has fewer entries, so new entries reuse the indexes of the lost ones."""
         self._follows: Final = follows
         self._cluster = b""
         self._log: Final = log
         self._source: Final = source
         self._may_skip = may_skip
-        """Whether entries may be missing before the next one: those before the log's beginning."""
+        """Whether to skip removed entries silently, instead of raising EntriesMissed. Applies only to the
+        first page."""
         self._rows: deque[tuple[bytes, bytes]] = deque()
         self._turning: Final = Turns()
         self.next = start
@@ -129,10 +130,11 @@ class _Pages(AsyncIterator[LogEntry]):
         return entry
 
     async def step(self) -> LogEntry | None:
-        """Like ``__anext__``, but returns None at the end. It may be called again when the log has grown."""
+        """Returns the next entry, or None at the end of the log. It may be called again when the log has
+        grown."""
         if not self._rows:
             async with self._turning:
-                if not self._rows:  # Else another task has read the page.
+                if not self._rows:  # Another task may have read the page while this one waited.
                     await self._turn()
         if not self._rows:
             return None
@@ -157,11 +159,13 @@ class _Pages(AsyncIterator[LogEntry]):
         return True
 
     async def save(self, consumer: bytes, index: int) -> None:
-        """Saves a position in the log that the entries are from, and in no other."""
+        """Saves a consumer's position in the log instance that the entries came from, never in a re-created
+        log of the same name."""
         await self._checked(self._log._port.command(self._source.ref, Op.SAVE, [consumer, index, False]))
 
     async def _checked(self, call: Awaitable[Answer | None]) -> Answer | None:
-        """Returns the answer of a call, unless it comes from another cluster than the ones before."""
+        """Awaits ``call`` and returns its answer. Raises ``_Restored`` if the cluster was restored since the
+        previous call."""
         try:
             answer = await call
         except Deleted:
@@ -185,13 +189,15 @@ class _Pages(AsyncIterator[LogEntry]):
 
     async def wait(self) -> None:
         """Waits until the log may have a new entry."""
-        with suppress(Compacted, WatchOverflow):  # The watch has missed entries, so the caller reads a page.
+        # The watch has missed entries. Return, so that the caller reads them as a page.
+        with suppress(Compacted, WatchOverflow):
             async with self._log._port.watch(self._log._ref) as events:
-                exists = await self._turn()  # What was appended before the watch began.
+                exists = await self._turn()  # Read the entries that were appended before the watch began.
                 if self._rows:
                     return
                 event: StreamEvent | None = await events.next()
-                if not exists:  # This binds to the new log, or raises if an earlier one was deleted.
+                # The query binds the source to the new log, or raises if an earlier log was deleted.
+                if not exists:
                     await self._checked(self._source.query(QueryOp.INFO, []))
                 expected = self.next
                 while event is not None:
@@ -203,7 +209,7 @@ class _Pages(AsyncIterator[LogEntry]):
 
 class _Following(AsyncIterator[LogEntry]):
     """Iterates over the entries from an index on, and waits for new ones. It needs no closing. Tasks may
-    share it: each entry goes to one.
+    share it: each entry goes to only one task.
 
     For a ``consumer``, the start is its saved position. A task or thread that asks for the next entry is done
     with its last one.
@@ -212,18 +218,19 @@ class _Following(AsyncIterator[LogEntry]):
     __slots__ = ("_consumer", "_has_warned", "_log", "_pages", "_saved", "_start", "_turning", "in_work")
 
     MAY_WAIT: Final = False
-    """Blocking clients take no entry in advance, since that says that the last one is done."""
+    """Tells blocking clients not to prefetch, because asking for an entry marks the previous one as done."""
 
     def __init__(self, log: Log, start: int | None, consumer: bytes | None = None) -> None:
         self._log: Final = log
         self._start = start
-        """None: the end of the log."""
+        """The index to start at, or None to start at the end of the log."""
         self._consumer: Final = consumer
         self._pages: _Pages | None = None
         self._saved = 0
         self._turning: Final = Turns()
         self.in_work: Final[dict[Any, LogEntry] | None] = None if consumer is None else {}
-        """The last entry of each task or thread, until it asks again. Blocking clients add to it."""
+        """The entry that each task or thread is processing, kept until it asks for the next one. Blocking
+        clients also add entries here."""
         self._has_warned = False
 
     async def __anext__(self) -> LogEntry:
@@ -242,7 +249,8 @@ class _Following(AsyncIterator[LogEntry]):
                     if self._pages is None:
                         self._pages = await self._begin()
                     return await self._next(self._pages)
-                except SessionLost:  # A new consumer was saving its first position.
+                # The session ended while a new consumer was saving its first position. Retry.
+                except SessionLost:
                     continue
                 except _Restored:
                     self._pages = None
@@ -270,7 +278,7 @@ class _Following(AsyncIterator[LogEntry]):
             saved = _saved(await source.query(QueryOp.POSITION, [consumer]))
             info = _info(await source.query(QueryOp.INFO, []))
             start = self._saved = max(start or 0, info.first) if saved is None else min(saved, info.next)
-            # A position past the end was saved by a program that did not know yet of a restore.
+            # A saved position can be past the end if its writer had not yet noticed a restore.
             if start != saved:
                 try:
                     await log._port.command(source.ref, Op.SAVE, [consumer, start, saved is not None])
@@ -284,28 +292,32 @@ class _Following(AsyncIterator[LogEntry]):
         elif start is None:
             start = _info(await source.query(QueryOp.INFO, [])).next
         if self.in_work is not None:
-            self.in_work.clear()  # Their indexes are those of another log or cluster.
+            self.in_work.clear()  # The unfinished entries belong to a previous log or cluster.
         pages = _Pages(log, source, start, may_skip=consumer is None, follows=True)
-        if source.ref.only is not None:  # The start came from the log.
+        # The log exists, so ``start`` was read from it: record which cluster that was.
+        if source.ref.only is not None:
             await pages.check_cluster()
         return pages
 
     async def _save(self, pages: _Pages, least: int = 1) -> None:
-        """Saves a consumer's position if that has advanced by at least so many entries."""
+        """Saves the consumer's position if it has advanced by at least ``least`` entries."""
         if self._consumer is None or pages.next - self._saved < least:
             return
         index = self._first_unfinished(pages.next)
         if index - self._saved >= least:
-            with suppress(SessionLost):  # Perhaps it is not saved. The next time includes it.
-                with suppress(DiskFull, QuotaExceeded):  # Only reading on lets the program trim the log.
+            with suppress(SessionLost):  # The position may not have been saved, but the next save covers it.
+                # Keep reading: the program must read the log before it can trim it.
+                with suppress(DiskFull, QuotaExceeded):
                     await pages.save(self._consumer, index)
                 self._saved = index
 
     def _first_unfinished(self, index: int) -> int:
         """Returns the index of the first entry that a task or thread works on, or else ``index``."""
         first, in_work = index, self.in_work or {}
-        for caller, entry in in_work.copy().items():  # Other threads change it.
-            if has_returned(caller):  # As after ``create_task(anext(entries))``.
+        # Iterate over a copy, because other threads change the dict.
+        for caller, entry in in_work.copy().items():
+            # The task has finished, for example after ``create_task(anext(entries))``.
+            if has_returned(caller):
                 del in_work[caller]
             else:
                 first = min(first, entry.index)
@@ -348,10 +360,11 @@ def _events(codec: Codec) -> EventShape:
 
 
 class Log(PinnedHandle[V]):
-    """Entries in the order of their appends, which all clients can read, and read again.
+    """An append-only sequence of entries, which all clients can read any number of times.
 
-    An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
-    also follows new entries. :meth:`consume` does so for a named consumer, whose position the cluster
+    An entry has an index, from 0, which never changes. :meth:`read` reads the existing entries, and
+    :meth:`tail` also follows new entries. :meth:`consume` does so for a named consumer, whose position the
+    cluster
     remembers: after a restart of the program, or of the whole cluster, it resumes where it stopped.
 
     A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
@@ -408,7 +421,7 @@ class Log(PinnedHandle[V]):
 
     @single_request(READ, taskless=True)
     async def get(self, index: int, *, read: ReadLevel | None = None) -> LogEntry[V] | None:
-        """Returns an entry, or None if it is removed or not there yet."""
+        """Returns the entry at ``index``, or None if it was removed or has not been appended yet."""
         args = [_check_index(index), 1]
         answer = await self._port.query(self._ref, QueryOp.READ, args, read=read or self._read)
         rows = [] if answer is None else decode_page(answer.result[2 * U64.size :])[0]
@@ -424,18 +437,20 @@ class Log(PinnedHandle[V]):
         return _Pages(self, source, _check_index(from_), may_skip=True)
 
     def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry[V]]:
-        """Like :meth:`read`, and follows new entries as they are appended. Raises EntriesMissed if it
-        reads too slowly, Compacted if the cluster is restored from a backup, and Deleted if the log is
-        deleted, at the latest when it is written again. In Python, iterating after Deleted reads the new log
-        from its start.
+        """Iterates over the entries like :meth:`read`, and then waits for new entries as they are appended.
+        Raises EntriesMissed if it reads too slowly, Compacted if the cluster is restored from a backup, and
+        Deleted if the log is deleted, at the latest when it is written again. In Python, iterating after
+        Deleted reads the new log from its start.
 
-        ``from_`` None: only with entries that are appended after the loop has begun, which may be later than
-        this call. To miss none from a certain moment on, pass ``(await log.info()).next`` of that moment.
+        If ``from_`` is None, it yields only entries that are appended after the loop has begun, which may be
+        later than this call. To miss none from a certain moment on, pass ``(await log.info()).next`` of that
+        moment.
         """
         return _Following(self, None if from_ is None else _check_index(from_))
 
     def consume(self, consumer: str, from_: int = 0) -> AsyncIterator[LogEntry[V]]:
-        """Like :meth:`tail`, from the saved position of a consumer; a new one begins at ``from_``.
+        """Follows the log like :meth:`tail`, starting at a consumer's saved position. A new consumer starts
+        at ``from_``.
 
         Asking for the next entry means that the last one is done. The position is saved whenever the consumer
         has read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again;
@@ -443,7 +458,7 @@ class Log(PinnedHandle[V]):
         two of them both get every entry.
 
         In Python, tasks or threads may share the iterator, and the saved position stays before each entry
-        until the one that got it asks again.
+        until the task or thread that got it asks for the next.
 
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
@@ -452,8 +467,9 @@ class Log(PinnedHandle[V]):
 
     @single_request(WRITE)
     async def save(self, consumer: str, next: int, *, back: bool = False) -> None:
-        """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-        ``back`` is true: then the consumer gets entries again. Stop it first, or it overwrites this."""
+        """Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
+        unless ``back`` is true: then the consumer gets entries again. Stop the consumer first, or it
+        overwrites this position."""
         await self._port.command(self._ref, Op.SAVE, [_consumer(consumer), _check_index(next), back])
 
     @single_request(READ)
@@ -490,8 +506,9 @@ class Log(PinnedHandle[V]):
         self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None
     ) -> None:
         """Sets the log's retention limits: a number of entries, the size of their values in
-        bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
-        exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too large."""
+        bytes, and their age in seconds. None means no limit. The first entries are removed when one of these
+        is exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
+        last entry."""
         limits = [0 if limit is None else _check_limit(limit) for limit in (entries, size)]
         age_ms = 0 if age is None else _check_limit(to_ms(age, "age"))
         await self._port.command(self._ref, Op.RETAIN, [*limits, age_ms])

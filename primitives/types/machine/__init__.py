@@ -2,12 +2,12 @@
 
 - ``handle.py``: the client's side. All other files run in nodes.
 - ``base.py``: the base class that users derive from. Start reading here.
-- ``tables.py``, ``values.py``: its tables, and what they store
+- ``tables.py``, ``values.py``: the state tables, and the values that they store
 - ``machine.py``: the operations. ``calls.py`` calls a method, and ``failures.py`` keeps failed timers.
 - ``versions.py``: the rules of ``version=``. ``unversioned/`` converts the rows of classes without it.
 - ``constants.py``, ``project.py``: undo a call's changes to constants that its rows share
 - ``loading.py``: imports a node's classes
-- ``legacy/``: what only feature levels below 16 need
+- ``legacy/``: code that only feature levels below 16 need
 
 ``primitives/host/effects/`` runs the calls on the leader, and replicates their effects.
 """

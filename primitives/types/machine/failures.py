@@ -18,7 +18,8 @@ from quorate.primitives.wire.records import U64
 
 KEPT_MAX: Final = 10_000
 KEPT_BYTES_MAX: Final = 16 << 20
-"""For each state machine. Beyond either limit, a failed call is only counted."""
+"""Limits on the number and total size of stored failed calls, for each state machine. Beyond either limit, a
+failed call is only counted."""
 
 _BY_ID: Final = NAMES_END + b"\0\1"
 _BY_TIMER: Final = NAMES_END + b"\0\2"
@@ -34,17 +35,19 @@ class Totals(NamedTuple):
     kept: int = 0
     size: int = 0
     lost: int = 0
-    """The calls that found no room. It returns to 0 together with ``kept``."""
+    """The number of failed calls that were not stored because of the limits. It is reset when ``kept`` drops
+    to 0."""
 
 
 def totals(names: TableView) -> Totals:
-    """Reads the counts from a state machine's table 0."""
+    """Reads the counts of failed calls from a state machine's table 0."""
     row = names.get(_TOTALS_KEY)
     return Totals() if row is None else Totals(*_TOTALS.unpack(row))
 
 
 def _split(row: bytes) -> tuple[bytes, bytes]:
-    """Returns the timer's handle, and the Unix time followed by the call."""
+    """Splits a failed call's row into the timer's handle and the rest: the Unix time, followed by the encoded
+    call."""
     return row[1 : 1 + row[0]], row[1 + row[0] :]
 
 
@@ -65,7 +68,8 @@ def keep(ctx: Context, timer: bytes, call: bytes) -> None:
 
 @shielded
 def take(ctx: Context, id: int) -> bytes | None:
-    """Removes a failed call, and returns it as :func:`keep` got it. Returns None if there is none."""
+    """Removes the failed call with this id and returns its encoded method name and arguments, or None if
+    there is no such call."""
     names, key = ctx.table(NAMES), _BY_ID + U64.pack(id)
     row = names.get(key)
     if row is None:
@@ -89,7 +93,7 @@ def cancel(ctx: Context, timer: bytes) -> None:
 
 @shielded
 def page(view: View, after: bytes, rows_max: int, values: bool) -> bytes:
-    """Encodes the failed calls that follow the encoded id ``after``."""
+    """Encodes a page of the failed calls whose ids come after the encoded id ``after``."""
     rows = view.view(NAMES).scan(_BY_ID + after + b"\0", _BY_TIMER)
     calls = ((key[len(_BY_ID) :], _split(row)[1] if values else b"") for key, row in rows)
     return encode_page(calls, rows_max, PAGE_BYTES_MAX)

@@ -1,4 +1,4 @@
-"""Machines of users' own classes, as clients call them."""
+"""The client API of user-defined state machines."""
 
 from __future__ import annotations
 
@@ -31,21 +31,21 @@ class FailedCall:
     """A timer or a call of ``session_ended`` that has failed, and changed nothing."""
 
     id: int
-    """Its number in its state machine, for ``retry`` and ``drop``."""
+    """The call's id within its state machine. Pass it to ``retry`` or ``drop``."""
     method: str
     arguments: list[Value]
     unix_ms: int
-    """When it failed, in milliseconds since 1970. The nodes logged its error then."""
+    """The time of the failure, in Unix milliseconds. Use it to find the error in the nodes' logs."""
 
 
 def read_failed(key: bytes, row: bytes) -> FailedCall:
-    """Decodes a row of the answer to FAILED."""
+    """Decodes one row of the answer to the FAILED query."""
     method, *arguments = read_value(row[U64.size :])
     return FailedCall(U64.unpack(key)[0], method, arguments, U64.unpack_from(row)[0])
 
 
 def check_id(id: object) -> int:
-    """Returns ``id`` if a failed call could have it."""
+    """Returns ``id`` if it is a valid id for a failed call, and otherwise raises TypeError or ValueError."""
     if type(id) is not int:
         raise TypeError(f"id is the int in FailedCall.id, not {id!r}")
     if not 0 <= id <= INT_MAX:
@@ -56,10 +56,10 @@ def check_id(id: object) -> int:
 class Machine(WatchedHandle):
     """A replicated state machine of your own class; see :class:`StateMachine`.
 
-    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` is another one. The
-    nodes must have it: ``quorate serve --machine MODULE``. The first call creates the machine. With a class
-    of a higher version than the machine's, the first command upgrades it, once all nodes know that version.
-    Without ``kind`` you use the machine as it is.
+    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` selects version 2. The
+    nodes must have loaded the class: ``quorate serve --machine MODULE``. The first call creates the machine.
+    With a class of a higher version than the machine's, the first command upgrades it, once all nodes know
+    that version. Without ``kind`` you use the machine as it is.
 
     In Python, the handle's ``auto_upgrade=True`` applies to every :meth:`ask`.
 
@@ -141,7 +141,8 @@ class Machine(WatchedHandle):
         return int(read_value(answer.result))
 
     async def version(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the version that the machine runs; 0 before its first command. Needs feature level 15."""
+        """Returns the version that the machine runs, or 0 before its first command. Needs feature level
+        15."""
         answer = await self._port.query(self._ref, QueryOp.VERSION, [], read=read or self._read)
         return 0 if answer is None else int(read_value(answer.result))
 
@@ -153,7 +154,8 @@ class Machine(WatchedHandle):
     @single_request(WRITE)
     async def retry(self, id: int) -> bool:
         """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
-        no failed call has this id. If it fails again, it is kept, and this raises its error."""
+        no failed call has this id. If the call fails again, it stays in the list of failed calls, and this
+        method raises its error."""
         answer = await self._port.command(self._ref, Op.RETRY, [self._class, self._version, check_id(id)])
         return bool(read_value(answer.result))
 

@@ -23,7 +23,8 @@ def is_builtin(module: str) -> bool:
 
 
 def project_spec(module: str, home: str) -> ModuleSpec | None:
-    """Finds a module, if it belongs to the project of the module ``home``."""
+    """Returns the spec of ``module`` if it belongs to the same project as the module ``home``, and otherwise
+    None."""
     first = module.partition(".")[0]
     if is_builtin(module) or first in ("", "__main__"):
         return None
@@ -37,8 +38,9 @@ def project_spec(module: str, home: str) -> ModuleSpec | None:
 
 @cache
 def _installed_with(package: str) -> set[str]:
-    """The top-level packages and modules of the distribution that has ``package``."""
-    from importlib.metadata import packages_distributions  # It is slow to load, and clients need none of it.
+    """Returns the top-level packages and modules of the distribution that provides ``package``."""
+    # Imported lazily: it is slow to load, and only nodes need it.
+    from importlib.metadata import packages_distributions
 
     owners = packages_distributions()
     return {name for name, theirs in owners.items() if set(theirs) & set(owners.get(package, ()))}

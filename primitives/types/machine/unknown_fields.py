@@ -1,8 +1,8 @@
 """Keeps the stored fields that a row's class does not know, as after a rollback.
 
 Such fields belong to the object that was read without them. They follow it through a call: to another place
-in its list, to another row, or to another table. A row that a command reads and then replaces keeps its own,
-as in SQL's ``UPDATE``, since that is the only way to change a frozen class.
+in its list, to another row, or to another table. A row that a command reads and then replaces keeps its
+unknown fields, as in SQL's ``UPDATE``, since that is the only way to change a frozen class.
 
 A class may use a field without declaring it, as when a validator converts an old form. So a field stays only
 if the row still reads as what the command has written.
@@ -24,20 +24,24 @@ _NESTED: Final = (dict, list)
 
 
 class UnknownFields:
-    """The unknown fields of all objects that one call has read."""
+    """Remembers the stored fields that a row's class does not declare, for all objects that one call has
+    read."""
 
     def __init__(self) -> None:
         self._found: Final[dict[int, tuple[object, dict[Any, Any]]]] = {}
-        """By an object's id: the object, so that the id stays its own, and its fields."""
+        """Maps an object's id to the object and its unknown fields. Keeping the object prevents its id from
+        being reused."""
 
     def note(self, value: object, row: bytes) -> None:
-        """Remembers what ``row`` has beyond the ``value`` that was read from it."""
+        """Remembers the fields that ``row`` contains but that are missing from ``value``, which was decoded
+        from it."""
         for part, _, unknown in _walk(value, decode_value(row)):
             if unknown:
                 self._found[id(part)] = part, unknown
 
     def encode(self, codec: Codec, value: object, replaced: object) -> bytes:
-        """Returns the row for ``value``, which takes the place of the object ``replaced``."""
+        """Encodes ``value`` as a row, and adds back its unknown fields. A new object inherits those of
+        ``replaced``, the row's previous value."""
         row = codec.encode(value)
         if not self._found:
             return row
@@ -72,7 +76,8 @@ def _reads_as(codec: Codec, longer: bytes, row: bytes) -> bool:
 
 
 def _walk(value: Any, stored: Any) -> Iterator[tuple[Any, Any, dict[Any, Any]]]:
-    """Yields each record and dict in a value, with its stored form, and the fields that it lacks."""
+    """Yields each record and dict within ``value``, together with its stored form and the stored fields that
+    it does not have."""
     if type(stored) not in _NESTED:
         return
     kind: Any = type(value)
@@ -91,7 +96,7 @@ def _walk(value: Any, stored: Any) -> Iterator[tuple[Any, Any, dict[Any, Any]]]:
 
 
 def _name_parts(value: Any, stored: dict[Any, Any] | list[Any]) -> Mapping[Any, Any] | None:
-    """Returns the parts of a record or dict by their keys in ``stored``. None for other values."""
+    """Returns the parts of a record or dict, keyed as in ``stored``. Returns None for any other value."""
     if isinstance(value, Mapping):
         if type(stored) is not dict:
             return None
@@ -109,8 +114,9 @@ def _name_parts(value: Any, stored: dict[Any, Any] | list[Any]) -> Mapping[Any, 
 
 @lru_cache(maxsize=1024)
 def _map_stored_names(kind: Any) -> dict[str, str] | None:
-    """Returns a record's fields by the names under which they may be stored. A struct's tag has no field."""
-    from quorate.primitives.wire.typed_codec import field_names  # It loads msgspec.
+    """Maps each name under which a record's field may be stored to the field's attribute name. A struct's tag
+    maps to an empty string. Returns None if ``kind`` is not a record type."""
+    from quorate.primitives.wire.typed_codec import field_names  # Imported lazily, because it loads msgspec.
 
     names = field_names(kind)
     if names is None:

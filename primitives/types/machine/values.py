@@ -1,8 +1,9 @@
 """Converts the keys and values that a user's state machine stores or returns, from feature level 14 on.
 
-A result may be a tuple, an enum or a dataclass, since it only leaves the state machine. A stored one would
-come back as another type, and ``row is State.PAID`` would silently be false. So storing it is an error that
-says what to write. Below feature level 16 every replica computes these errors, so their texts cannot change.
+A result may be a tuple, an enum or a dataclass, since it only leaves the state machine. A stored value of
+such a type would come back as another type, and ``row is State.PAID`` would silently be false. So storing it
+is an error that says what to write. Below feature level 16 every replica computes these errors, so their
+texts cannot change.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ from quorate.primitives.wire.unreadable import Unreadable
 
 _SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
 count_part: Final[ContextVar[Callable[[], None] | None]] = ContextVar("count_part", default=None)
-"""Below feature level 16, each part of a converted value counts as a step of the call."""
+"""A callback that counts one step for each container in a converted value. It is set only below feature level
+16."""
 
 
 def stored_key(key: object) -> bytes:
@@ -55,12 +57,13 @@ def sent_value(value: Any) -> bytes:
 
 
 def encode_output(value: Any) -> bytes:
-    """Like :func:`sent_value`, from feature level 16 on. It also takes all that a typed table holds."""
+    """Encodes a result or an event from feature level 16 on. Accepts what :func:`sent_value` does, plus every
+    type that a typed table can hold."""
     try:
         return sent_value(value)
     except TypeError:
         pass
-    from quorate.primitives.wire.typed_codec import plain_form  # It loads msgspec.
+    from quorate.primitives.wire.typed_codec import plain_form  # Imported lazily, because it loads msgspec.
 
     return encode_value(plain_form(value))
 
@@ -75,7 +78,8 @@ def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
         return encode_value(as_builtins(list(arguments)))
     except TypeError:
         pass
-    from quorate.primitives.wire.typed_codec import check_models, plain_form  # It loads msgspec.
+    # Imported lazily, because it loads msgspec.
+    from quorate.primitives.wire.typed_codec import check_models, plain_form
 
     data = encode_value(plain_form(arguments))
     check_models(arguments)
@@ -83,10 +87,12 @@ def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
 
 
 def _plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:
-    """Returns a copy of ``value`` that has only types which can be encoded."""
+    """Returns a copy of ``value`` that contains only encodable types. Other types are converted if
+    ``converts`` is true, and otherwise raise a TypeError that names their ``path``."""
     if type(value) in _SCALARS or isinstance(value, datetime):
         return value
-    if (count := count_part.get()) is not None:  # A list may contain another one many times.
+    # Count steps, since a list may contain the same nested list many times.
+    if (count := count_part.get()) is not None:
         count()
     if len(path) == VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")

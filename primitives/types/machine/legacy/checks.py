@@ -1,5 +1,4 @@
-"""Searches the source of users' machines for what would break determinism, before ``loading.py``
-loads them."""
+"""Checks the source of users' state machines for non-deterministic code, before ``loading.py`` loads them."""
 
 from __future__ import annotations
 
@@ -48,7 +47,7 @@ _MODULES: Final = frozenset(
         "weakref",
     )
 )
-"""Their results depend on the clock, on randomness or on the host."""
+"""Modules whose results depend on the clock, on randomness or on the host."""
 _HARMLESS: Final = frozenset(
     (
         "datetime.UTC",
@@ -94,7 +93,7 @@ _ROUNDED: Final = frozenset(
         "tanh",
     )
 )
-"""Their last digits differ between CPUs and C libraries."""
+"""Math functions whose results differ in their last digits between CPUs and C libraries."""
 _BUILTINS: Final = frozenset(
     (
         "__import__",
@@ -114,7 +113,7 @@ _BUILTINS: Final = frozenset(
     )
 )
 _ENDINGS: Final = frozenset(("BaseException", "GeneratorExit", "KeyboardInterrupt", "SystemExit"))
-"""These end a program unless it catches them."""
+"""Exceptions that ``except Exception`` does not catch, so raising one would end the node's process."""
 _CONTAINERS: Final = frozenset(
     ("Counter", "OrderedDict", "bytearray", "defaultdict", "deque", "dict", "list", "set")
 )
@@ -140,13 +139,14 @@ _CHANGING: Final = frozenset(
 )
 """Methods that change a list, dict or set."""
 _ORDERING: Final = frozenset(("enumerate", "iter", "list", "map", "reversed", "tuple", "zip"))
-"""These keep the order of a set."""
+"""Built-in functions whose result exposes the iteration order of a set."""
 _INTERNAL: Final = frozenset(("_context", "_reads", "_view"))
 """The names that ``StateMachine`` uses itself, and that a subclass may choose by accident."""
 
 
 def imports(tree: ast.Module, package: str = "") -> dict[str, str]:
-    """By name in the module, which is in ``package``: what it stands for."""
+    """Maps each name that a module imports to its full dotted name. ``package`` is the module's package, for
+    relative imports."""
     found: dict[str, str] = {}
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
@@ -161,7 +161,8 @@ def imports(tree: ast.Module, package: str = "") -> dict[str, str]:
 
 
 def meaning_of(imported: dict[str, str], node: ast.expr) -> str:
-    """Resolves a dotted name, such as ``time.monotonic``; empty for other expressions."""
+    """Resolves an imported name or attribute to its full dotted name, such as ``time.monotonic``. Returns an
+    empty string for other expressions."""
     if isinstance(node, ast.Name):
         return imported.get(node.id, "")
     if isinstance(node, ast.Attribute) and (left := meaning_of(imported, node.value)):
@@ -170,10 +171,11 @@ def meaning_of(imported: dict[str, str], node: ast.expr) -> str:
 
 
 class Search:
-    """Searches a module for code of machines whose result may differ between replicas."""
+    """Checks one module for state machine code whose result may differ between replicas."""
 
     def __init__(self, path: Path, module: str, searches: dict[Path, Search] | None = None) -> None:
-        """``searches``: those of the project's other modules so far."""
+        """Parses the module. ``searches`` caches the checkers of the project's modules by path, and this
+        checker adds itself to it."""
         self.tree: Final = ast.parse(path.read_bytes(), str(path))
         self._path: Final = path
         self._module: Final = module
@@ -187,7 +189,7 @@ class Search:
         self._defined: Final = frozenset(_stored(body)) - self._imported.keys()
 
     def problems(self) -> Iterator[tuple[int, str]]:
-        """Each line with a problem, and its description."""
+        """Yields (line number, message) for each violation of the determinism rules."""
         for root in self._reached(self._machines()):
             yield from self._within(root)
         for node in (node for kind in self._machines() for node in kind.body):
@@ -195,7 +197,8 @@ class Search:
                 yield node.lineno, "a machine is made anew for each call: instead of __init__, declare tables"
 
     def doubts(self) -> Iterator[tuple[Path, int, str]]:
-        """Each line, also in the project's other modules, that may make replicas differ, but need not."""
+        """Yields (path, line number, message) for code that might make replicas differ. Also follows
+        references into the project's other modules."""
         checked = set(self._reached(self._machines()))
         waiting: list[tuple[Search, Definition]]
         waiting = [(self, one) for one in self._classes.values() if self._is_machine(one)]
@@ -222,9 +225,11 @@ class Search:
                         waiting += search._definitions(search._meaning(node))
 
     def _machines(self) -> list[ast.ClassDef]:
+        """Returns this module's state machine classes, without following base classes into other modules."""
         return [node for node in self._classes.values() if self._derives(node)]
 
     def _derives(self, node: ast.ClassDef) -> bool:
+        """Whether a class derives from ``StateMachine``, directly or through classes of this module."""
         for base in node.bases:
             local = self._local_base(base)
             if local is not None and self._derives(local):
@@ -234,7 +239,8 @@ class Search:
         return False
 
     def _is_machine(self, node: ast.ClassDef) -> bool:
-        """Like :meth:`_derives`, but the class between may be in another module of the project."""
+        """Whether a class derives from ``StateMachine``, possibly through base classes in other modules of
+        the project."""
         return self._derives(node) or any(
             isinstance(one, ast.ClassDef) and search._is_machine(one)
             for base in node.bases
@@ -242,19 +248,24 @@ class Search:
         )
 
     def _local_base(self, base: ast.expr) -> ast.ClassDef | None:
-        """The class of this module that a base names. A class may have the name of its imported base."""
+        """Returns the class in this module that a base class expression names, or None. Only a class defined
+        earlier counts, because a class may have the same name as its imported base."""
         local = self._classes.get(name_of(base))
         return local if local is not None and (local.end_lineno or 0) < base.lineno else None
 
     def _bases(self, base: ast.expr) -> list[tuple[Search, Definition]]:
+        """Resolves a base class expression to its definition in the project, with the checker of its
+        module."""
         local = self._local_base(base)
         return self._definitions(self._meaning(base)) if local is None else [(self, local)]
 
     def _meaning(self, node: ast.expr) -> str:
+        """Returns the full dotted name of an imported name or attribute, or an empty string."""
         return meaning_of(self._imported, node)
 
     def _reached(self, roots: Iterable[Definition]) -> Iterator[Definition]:
-        """These classes and functions, and those of the module that they use."""
+        """Yields ``roots``, and every class or function of this module that they use directly or
+        indirectly."""
         waiting = list(roots)
         seen = {node.name for node in waiting}
         while waiting:
@@ -268,8 +279,8 @@ class Search:
                         waiting.append(used)
 
     def _definitions(self, meaning: str) -> list[tuple[Search, Definition]]:
-        """The class or function of another module of the project that an imported name stands for; nothing if
-        it is none."""
+        """Looks up a full dotted name in the project's other modules. Returns a list with that module's
+        checker and the class or function definition, or an empty list if there is none."""
         module, _, name = meaning.rpartition(".")
         path = _project_file(module, self._module) if module else None
         if path is None:
@@ -282,7 +293,7 @@ class Search:
         return [] if origin in ("", meaning) else search._definitions(origin)
 
     def _lineage(self, node: ast.ClassDef) -> Iterator[tuple[Search, ast.ClassDef]]:
-        """A class and its base classes in the project."""
+        """Yields a class and all its base classes in the project, each with the checker of its module."""
         yield self, node
         for base in node.bases:
             for search, one in self._bases(base):
@@ -290,8 +301,8 @@ class Search:
                     yield from search._lineage(one)
 
     def _replaced(self, root: Definition) -> Iterator[tuple[int, str]]:
-        """Each method or table that hides a name of ``StateMachine``, unless the class shows that it
-        knows."""
+        """Yields a warning for each method or table that shadows a name of ``StateMachine``. A class that
+        also refers to the original, as in ``super().emit``, overrides it on purpose and gets no warning."""
         if not (isinstance(root, ast.ClassDef) and self._is_machine(root)):
             return
         source = ast.unparse(root)
@@ -302,7 +313,8 @@ class Search:
                     yield node.lineno, f"{text}: rename it, or write super().{name} for the original"
 
     def _forgotten(self, root: Definition) -> Iterator[tuple[int, str]]:
-        """Each line that changes something which does not last."""
+        """Yields a warning for each write to state outside the tables, which is lost after the call or at a
+        restart."""
         remedy = "keep what must last in a quorate.StateTable"
         lasting = frozenset(_containers(self.tree.body))
         if isinstance(root, ast.ClassDef) and self._is_machine(root):
@@ -321,11 +333,11 @@ class Search:
             yield one.lineno, f"{text}: {remedy}"
 
     def _within(self, node: ast.AST, known: frozenset[str] = frozenset()) -> Iterator[tuple[int, str]]:
-        """The problems in a part of a function or class. ``known``: the variables of the functions around it,
-        which may have the names of built-in functions or modules."""
+        """Yields (line number, message) for each problem in ``node`` and its children. ``known`` holds the
+        variables of the enclosing functions, which may shadow built-in functions or modules."""
         known |= _variables(node)
         if isinstance(node, ast.FunctionDef) and node.name == "__hash__":
-            known |= {"hash"}  # It only places the object in sets and dicts.
+            known |= {"hash"}  # Inside __hash__, hash() is safe: it only places the object in sets and dicts.
         if _root(node) not in known | self._defined:
             text = self._problem(node)
             if text:
@@ -341,7 +353,8 @@ class Search:
                 yield from self._within(part, known)
 
     def _names_zone(self, node: ast.AST) -> bool:
-        """Whether this is ``datetime.fromtimestamp`` with a time zone. Without one it uses the host's."""
+        """Whether ``node`` calls ``datetime.fromtimestamp`` with a time zone. Without one, that function uses
+        the host's zone."""
         return (
             isinstance(node, ast.Call)
             and self._meaning(node.func) == "datetime.datetime.fromtimestamp"
@@ -349,7 +362,8 @@ class Search:
         )
 
     def _parses_numbers(self, node: ast.AST, known: frozenset[str]) -> bool:
-        """Whether this is ``strptime`` with a numeric format, in the call or in a constant of the module."""
+        """Whether ``node`` calls ``strptime`` with a purely numeric format, given as a literal or as a module
+        constant."""
         if not (isinstance(node, ast.Call) and self._meaning(node.func) in _PARSERS and len(node.args) == 2):
             return False
         given: ast.expr | None = node.args[1]
@@ -361,6 +375,7 @@ class Search:
         return isinstance(given, ast.Constant) and _NUMERIC_FORMAT.fullmatch(str(given.value)) is not None
 
     def _problem(self, node: ast.AST) -> str:
+        """Returns a message if ``node`` itself breaks a determinism rule, and otherwise an empty string."""
         if isinstance(node, ast.Global):
             return f"the state of a machine is in its tables, not in the global {node.names[0]}"
         if isinstance(node, ast.Raise) and _error(node) in _ENDINGS:
@@ -396,7 +411,8 @@ _COMPREHENSIONS: Final = (ast.DictComp, ast.GeneratorExp, ast.ListComp, ast.SetC
 
 
 def _variables(node: ast.AST) -> frozenset[str]:
-    """The variables that a function or comprehension has of its own; none for other nodes."""
+    """Returns the names of the local variables of a function or comprehension, or an empty set for other
+    nodes."""
     if isinstance(node, _COMPREHENSIONS):
         return frozenset(_stored([one.target for one in node.generators]))
     if not isinstance(node, _SCOPES):
@@ -408,7 +424,8 @@ def _variables(node: ast.AST) -> frozenset[str]:
 
 
 def _stored(parts: Iterable[ast.AST]) -> Iterator[str]:
-    """The names that statements or targets set, without those of functions and comprehensions in them."""
+    """Yields the names that these statements or targets bind, except names local to nested functions, classes
+    and comprehensions."""
     for node in parts:
         if isinstance(node, (ast.AsyncFunctionDef, ast.ClassDef, ast.FunctionDef)):
             yield node.name
@@ -416,20 +433,20 @@ def _stored(parts: Iterable[ast.AST]) -> Iterator[str]:
             if not _is_read(node):
                 yield node.id
         elif not isinstance(node, (ast.Lambda, *_COMPREHENSIONS)):
-            name = getattr(node, "name", None)  # of an error, or in a pattern
+            name = getattr(node, "name", None)  # The name bound by ``except ... as`` or by a match pattern.
             if isinstance(name, str) and not isinstance(node, ast.alias):
                 yield name
             yield from _stored(ast.iter_child_nodes(node))
 
 
 def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
-    """The parts of a node that run, so without annotations."""
+    """Iterates over a node's children, except its type annotations."""
     hidden = (getattr(node, "annotation", None), getattr(node, "returns", None))
     return (part for part in ast.iter_child_nodes(node) if part not in hidden)
 
 
 def _root(node: ast.AST) -> str:
-    """The name that a dotted name begins with."""
+    """Returns the first part of a dotted name, such as ``a`` for ``a.b.c``."""
     while isinstance(node, ast.Attribute):
         node = node.value
     return name_of(node)
@@ -440,13 +457,15 @@ def _is_read(node: ast.AST) -> bool:
 
 
 def _targets(node: ast.AST) -> list[ast.expr]:
+    """Returns the targets of an assignment statement, or an empty list for other nodes."""
     if isinstance(node, ast.Assign):
         return node.targets
     return [node.target] if isinstance(node, (ast.AnnAssign, ast.AugAssign)) else []
 
 
 def _containers(body: Iterable[ast.stmt], kinds: frozenset[str] = _CONTAINERS) -> Iterator[str]:
-    """The names that a module or class gives to lists, dicts and the like."""
+    """Yields the names to which a module or class body assigns a container of one of ``kinds``, such as a
+    list or dict."""
     for node in body:
         if isinstance(node, (ast.AnnAssign, ast.Assign)) and _is_container(node.value, kinds):
             yield from filter(None, map(name_of, _targets(node)))
@@ -461,7 +480,8 @@ def _is_container(node: ast.expr | None, kinds: frozenset[str] = _CONTAINERS) ->
 
 
 def _changes(node: ast.AST, lasting: frozenset[str]) -> Iterator[ast.expr]:
-    """Each place that changes one of the containers ``lasting``."""
+    """Yields each expression under ``node`` through which a container named in ``lasting`` is mutated.
+    Mutable default arguments count as such containers too."""
     lasting -= _variables(node)
     if isinstance(node, _SCOPES):
         names = [one.arg for one in (*node.args.posonlyargs, *node.args.args)]
@@ -481,7 +501,8 @@ def _changes(node: ast.AST, lasting: frozenset[str]) -> Iterator[ast.expr]:
 
 
 def _internal_names(kind: ast.ClassDef) -> Iterator[tuple[int, str]]:
-    """Each line that defines one of ``_INTERNAL``. With ``version=``, that is an error at the import."""
+    """Yields a warning for each definition of a name in ``_INTERNAL``. Skips classes with ``version=``, for
+    which such a clash already fails at import."""
     if not any(one.arg == "version" for one in kind.keywords):
         for node in kind.body:
             for name in _INTERNAL.intersection(_stored([node])):
@@ -490,11 +511,12 @@ def _internal_names(kind: ast.ClassDef) -> Iterator[tuple[int, str]]:
 
 
 def _updates_table(node: ast.AST, tables: frozenset[str]) -> bool:
+    """Whether ``node`` is an augmented assignment to one of ``tables``, such as ``self.bids |= more``."""
     return isinstance(node, ast.AugAssign) and ast.unparse(node.target) in tables
 
 
 def _roots_of_numbers(node: ast.AST) -> Iterator[tuple[int, str]]:
-    """Each line with a power such as ``x ** 0.5``."""
+    """Yields a warning for each power with a fractional exponent, such as ``x ** 0.5``."""
     for one in ast.walk(node):
         if isinstance(one, ast.BinOp) and isinstance(one.op, ast.Pow) and _is_fraction(one.right):
             text = f"{ast.unparse(one)} differs in its last digits between CPUs"
@@ -510,7 +532,7 @@ def _is_fraction(node: ast.expr) -> bool:
 
 
 def _error(node: ast.Raise) -> str:
-    """The name of the error that a statement raises."""
+    """Returns the name of the exception that a ``raise`` statement raises, or an empty string."""
     error = node.exc.func if isinstance(node.exc, ast.Call) else node.exc
     return "" if error is None else name_of(error)
 
@@ -520,7 +542,8 @@ def _takes_only_self(arguments: ast.arguments) -> bool:
 
 
 def _project_file(module: str, user: str) -> Path | None:
-    """The source of a module if it belongs to the project of the module ``user``, and not to a library."""
+    """Returns the source path of ``module`` if it is in the same project as the module ``user``. Returns None
+    for a library, or if there is no source file."""
     first = module.partition(".")[0]
     if first in sys.stdlib_module_names or first == "quorate":
         return None
@@ -529,7 +552,8 @@ def _project_file(module: str, user: str) -> Path | None:
         if spec is None or (first != user.partition(".")[0] and _is_installed(spec.origin)):
             return None
         spec = find_spec(module)
-    except Exception:  # It raises what a package raises, which the module's own import shows.
+    # find_spec imports parent packages, which may raise anything. The real import reports it.
+    except Exception:
         return None
     return Path(spec.origin) if spec is not None and spec.origin and spec.origin.endswith(".py") else None
 
@@ -551,5 +575,6 @@ def _is_set(node: ast.expr) -> bool:
 
 
 def _is_harmless(meaning: str) -> bool:
-    """Whether a name, or one that continues it, gives the same on every replica."""
+    """Whether a dotted name is deterministic: it equals, extends or is a prefix of a name in
+    ``_HARMLESS``."""
     return any(f"{one}.".startswith(f"{meaning}.") or meaning.startswith(f"{one}.") for one in _HARMLESS)

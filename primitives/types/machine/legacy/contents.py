@@ -1,5 +1,6 @@
-"""Reads what a sealed name holds after the import, for ``seals.py``: the data in its containers, and
-the code among them, whichever module has put them there.
+"""Describes the run-time contents of a name that is part of a class's seal (its fingerprint; see
+``seals.py``). The contents are the data in its containers after the import, and the code that they refer to,
+whichever module put them there.
 
 Data outside a container do not count, because the statement that binds the name covers them, and an object
 may also hold a host's settings. No result may depend on ids, hash seeds, or the version of Python.
@@ -38,21 +39,25 @@ _NAMED: Final = (BuiltinFunctionType, FunctionType, MethodDescriptorType, type)
 _SCALARS: Final = (bool, bytes, Decimal, float, int, str, timedelta, type(None))
 _PRINTED: Final = (complex, date, Fraction, range, time, UUID)
 _PLAIN_BASES: Final = frozenset(("abc", "builtins", "collections", "collections.abc", "typing"))
-"""The classes of these modules give an instance no private attributes."""
+"""Modules whose classes add no private attributes to the instances of a subclass."""
 _CACHE: Final = re.compile(r"(cache|memo)$", re.IGNORECASE)
 _DEPTH_MAX: Final = 24
-"""Ends cycles at a place that does not depend on where the walk has entered them."""
+"""The depth limit of the walk. Unlike a set of visited objects, it cuts a cycle at a point that does not
+depend on the order of the walk."""
 _TEXT_MAX: Final = 1000
 
 
 class Contents:
-    """Writes values as text, and collects the code in them. ``home`` is the state machine's module."""
+    """Renders values as stable text, and collects the project code that they refer to. ``home`` is the name
+    of the state machine's module."""
 
     def __init__(self, home: str, is_project: Callable[[str], bool]) -> None:
         self.names: Final[set[tuple[str, tuple[str, ...]]]] = set()
-        """The project's classes and modules, each as a module and a name in it."""
+        """The project classes and modules found so far, each as (module name, dotted path within the
+        module)."""
         self.lines: Final[set[tuple[str, int]]] = set()
-        """The project's functions, each as a module and a line. A lambda has no name to look up."""
+        """The project functions found so far, each as (module name, first line). Lines are used because a
+        lambda has no name."""
         self._home: Final = home
         self._is_project: Final = is_project
         self._written: Final[dict[tuple[int, int], tuple[object, str]]] = {}
@@ -75,6 +80,8 @@ class Contents:
                 ]
 
     def _text(self, value: Any, depth: int) -> str:
+        """Renders a value with its elements and attributes as stable text. A long text is replaced by its
+        hash."""
         kind = type(value)
         if kind in _SCALARS:
             return ascii(value)
@@ -91,11 +98,12 @@ class Contents:
                 text += f"({name}={self._text(part, depth + 1)})"
             if len(text) > _TEXT_MAX:
                 text = hashlib.sha256(ascii(text).encode()).hexdigest()
-            self._written[id(value), depth] = value, text or "?"  # The value keeps its id in use.
+            # Keep a reference to the value, so that its id is not reused.
+            self._written[id(value), depth] = value, text or "?"
         return self._written[id(value), depth][1]
 
     def _label(self, value: Any) -> str:
-        """Writes what a value is, without its elements and parts."""
+        """Returns a text that identifies a value, without its elements and attributes."""
         kind = type(value)
         if issubclass(kind, _NAMED):
             return self._name(value.__module__ if hasattr(value, "__module__") else "", value.__qualname__)
@@ -104,7 +112,8 @@ class Contents:
                 self.names.add((value.__name__, ()))
             return self._name(value.__name__, "")
         label = self._label(kind) if self._is_project(kind.__module__) else ""
-        for plain in (bytes, float, int, str):  # A library's int may be an IntEnum in the next Python.
+        # Use the plain type's repr, since a library's int may become an IntEnum in a later Python.
+        for plain in (bytes, float, int, str):
             if issubclass(kind, plain):
                 return label + plain.__repr__(value).encode("ascii", "backslashreplace").decode()
         if issubclass(kind, Enum):
@@ -114,7 +123,8 @@ class Contents:
         return str(value) if issubclass(kind, _PRINTED) and not label else label
 
     def _name(self, module: object, qualified: str) -> str:
-        """Names code without the parts that libraries and Pythons change, such as ``<listcomp>``."""
+        """Returns a name for a function, class or module, without the parts that vary between library or
+        Python versions, such as ``<listcomp>``."""
         first = str(module or "builtins").partition(".")[0]
         names = [one for one in qualified.split(".") if not one.startswith("<")]
         if first in sys.stdlib_module_names:
@@ -123,7 +133,8 @@ class Contents:
         return ".".join(["" if module == self._home else place, *names])
 
     def _parts(self, value: Any) -> dict[str, object]:
-        """Notes the code of a value, and returns what it holds besides elements."""
+        """Records the project code that a value refers to, and returns its named parts, such as attributes
+        and defaults, but not its container elements."""
         kind = type(value)
         parts: dict[str, object] = {}
         owner = value if issubclass(kind, type) else kind
@@ -153,16 +164,18 @@ class Contents:
         return {name: one for name, one in parts.items() if not _CACHE.search(name)}
 
     def _function_parts(self, function: FunctionType) -> dict[str, object]:
+        """Records a project function, and returns its defaults, closure variables and attributes by name."""
         # A decorator copies __module__ to its wrapper, so only the globals tell where the code is.
         module, code, own = function.__globals__.get("__name__", ""), function.__code__, vars(function)
         if not self._is_project(module) or code.co_filename != function.__globals__.get("__file__"):
-            return {name: own[name] for name in ("__wrapped__", "registry") if name in own}  # singledispatch
+            # ``registry`` holds the overloads of a singledispatch function.
+            return {name: own[name] for name in ("__wrapped__", "registry") if name in own}
         self.lines.add((module, code.co_firstlineno))
         arguments = reversed(code.co_varnames[: code.co_argcount])
         parts = dict(zip(arguments, reversed(function.__defaults__ or ()), strict=False))
         parts |= function.__kwdefaults__ or {}
         for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-            with suppress(ValueError):  # The variable has no value.
+            with suppress(ValueError):  # The closure cell is empty.
                 parts[name] = cell.cell_contents
         return parts | self._attributes(function)
 

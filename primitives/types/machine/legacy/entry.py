@@ -1,4 +1,4 @@
-"""All that other folders use of this one."""
+"""Re-exports everything that code outside ``legacy/`` uses from this package."""
 
 from __future__ import annotations
 

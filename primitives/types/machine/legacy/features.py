@@ -1,7 +1,7 @@
 """Finds the features of level 14 in the timers and hooks of a user's state machine.
 
-Below that level they fail. A command's caller sees the error, but a failed timer is lost for good. So a
-leader does not let a state machine begin to run such a class before the level is raised.
+Below that level, these features raise an error. A command's caller sees the error, but a failed timer is lost
+for good. So a leader does not let a state machine begin to run such a class before the level is raised.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from quorate.primitives.types.machine.unversioned.branches import definition, so
 
 
 def new_feature(kind: type[StateMachine]) -> str:
-    """Names such a feature and its method, such as ``self.unix_ms in Seats.free``; empty if there is none."""
+    """Returns the first feature of level 14 that the class's timers or hooks use, with its method, such as
+    ``self.unix_ms in Seats.free``. Returns an empty string if they use none."""
     sources = sources_of(kind)
     methods: dict[str, list[ast.AST]] = {}
     for base in kind.__mro__:

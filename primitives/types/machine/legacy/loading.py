@@ -1,6 +1,6 @@
 """Loads users' state machines for a node that may have to apply log entries below feature level 16.
 
-A machine's module is compiled anew here, with a counter in each loop and function; see
+A machine's module is recompiled here, with a counter in each loop and function; see
 ``legacy/rewriting.py``. Before that, the methods of its machines, and the functions that they use, are
 searched for what would break determinism; see ``legacy/checks.py``.
 """
@@ -44,15 +44,17 @@ from quorate.primitives.types.machine.project import project_spec
 from quorate.primitives.types.machine.versions import is_declared
 
 NEW_FEATURES: Final[dict[tuple[str, int], str]] = {}
-"""What each class's timers and hooks need of feature level 14; see ``features.py``."""
+"""Maps (class name, version) to a feature of level 14 that the class's timers or hooks use, or to an empty
+string; see ``features.py``."""
 SEALS: Final[dict[tuple[str, int], dict[str, str]]] = {}
-"""Each class's seal; empty for a class without ``version=``. See ``legacy/seals.py``."""
+"""Maps (class name, version) to the class's seal, the hashes of its code that reveal an edit. The seal is
+empty for a class without ``version=``. See ``legacy/seals.py``."""
 SEAL_BYTES_MAX: Final = 48 * 1024
-"""A seal must fit into a setting of group 0."""
+"""The size limit of a seal, which must fit into one setting stored by Raft group 0."""
 
 
 class OldRule(BadMachine):
-    """A class breaks a rule that holds only below feature level 16."""
+    """Raised when a class breaks a rule that applies only below feature level 16."""
 
 
 def load_copy(name: str) -> list[str]:
@@ -77,9 +79,9 @@ def load_copy(name: str) -> list[str]:
 
 
 def forget(imported: Iterable[str], home: str) -> None:
-    """Undoes the import of the module ``home``, which has ``imported`` these modules, before
-    :func:`load_copy`. Older releases never imported it, and the copy must find its project as they did: for
-    example, pydantic looks the types of fields up in ``sys.modules``."""
+    """Undoes the import of the module ``home`` before :func:`load_copy` runs, by unloading the project
+    modules among ``imported``. Older releases never imported ``home``, and the copy must see the same
+    ``sys.modules`` as it did with them: pydantic, for example, looks up field types there."""
     for name in [one for one in imported if one in sys.modules and project_spec(one, home)]:
         package, _, attribute = name.rpartition(".")
         module, names = sys.modules.pop(name), getattr(sys.modules.get(package), "__dict__", {})
@@ -94,8 +96,8 @@ def _check_tables(kind: type[StateMachine]) -> None:
 
 
 def _check_module(kind: type[StateMachine]) -> None:
-    """Refuses a class with ``version=`` whose previous version is imported. The inherited methods would run
-    without the rewriting that keeps replicas equal."""
+    """Refuses a class with ``version=`` whose previous version is defined in another module. The inherited
+    methods would run without the rewriting that keeps replicas equal."""
     for one in kind.__bases__:
         if is_machine(one) and machine_name(one) == machine_name(kind) and one.__module__ != kind.__module__:
             raise OldRule(
@@ -105,6 +107,7 @@ def _check_module(kind: type[StateMachine]) -> None:
 
 
 def _seal(kind: type[StateMachine], module: ModuleType, tree: ast.Module) -> dict[str, str]:
+    """Computes the seal of a class. Raises :class:`OldRule` if that fails or the seal is too large."""
     try:
         seal = seal_of(kind, module, tree)
     except LostAssert as error:
@@ -112,7 +115,7 @@ def _seal(kind: type[StateMachine], module: ModuleType, tree: ast.Module) -> dic
             f"{error} uses assert or __debug__, so {kind.__name__} would have other results on this node: "
             "start it without PYTHONOPTIMIZE and python -O"
         ) from None
-    except Exception as error:  # It imports the project's modules.
+    except Exception as error:  # Sealing imports the project's modules, which may raise anything.
         raise OldRule(f"{kind.__name__} uses a module that cannot be imported: {error!r}") from error
     if len(ascii(seal)) > SEAL_BYTES_MAX:
         raise OldRule(
@@ -123,7 +126,8 @@ def _seal(kind: type[StateMachine], module: ModuleType, tree: ast.Module) -> dic
 
 
 def _compiled(name: str) -> tuple[ModuleType, ast.Module]:
-    """A private copy of the module, with counters in its loops and functions, and its source."""
+    """Compiles and runs a private copy of a module, with step counters in its loops and functions. Returns
+    the copy and the syntax tree of the original source."""
     try:
         package = name.rpartition(".")[0]
         if package:
@@ -138,9 +142,10 @@ def _compiled(name: str) -> tuple[ModuleType, ast.Module]:
     module = ModuleType(name)
     module.__file__, module.__package__, module.__spec__ = str(path), package, spec
     vars(module)["__steps__"] = steps
-    steps.begin()  # The module may call its own functions.
+    steps.begin()  # Reset the step counters, since the module may call its own functions at import.
     code = compile(counting(deepcopy(tree)), str(path), "exec", dont_inherit=True)
-    is_new = sys.modules.setdefault(name, module) is module  # Dataclasses look there for their module.
+    # Dataclasses look their module up in sys.modules.
+    is_new = sys.modules.setdefault(name, module) is module
     token = ALLOWS_RENAMING.set(True)
     try:
         exec(code, vars(module))
@@ -154,7 +159,8 @@ def _compiled(name: str) -> tuple[ModuleType, ast.Module]:
 
 
 def _parsed(path: Path, module: str) -> ast.Module:
-    """The source of a module. Raises :class:`BadMachine` for what would break determinism."""
+    """Parses a module and returns its syntax tree. Raises :class:`BadMachine` if its code is not
+    deterministic."""
     try:
         search = Search(path, module)
     except (SyntaxError, ValueError) as error:

@@ -21,14 +21,15 @@ from typing import Any, Final
 from quorate.primitives.types.machine.legacy.sizes import BrokeRule
 
 _DIGITS_MAX: Final = 5_000_000
-"""Digits of a decimal that becomes an integer."""
+"""The most digits that a Decimal may have when it is converted to an integer."""
 _DIGITS_IN_MEMORY: Final = 1_000_000_000
 _EXPONENT_MAX: Final = 90_000_000
-"""The exponent of a power of ten."""
+"""The largest allowed exponent of a power of ten."""
 _POWER_BITS_MAX: Final = 180_000_000
-"""The same for any base, in bits and without its factors of two, which cost little."""
+"""The largest allowed size, in bits, of a power with any base. Factors of two in the base do not count, since
+they are cheap."""
 _FACTORS_MAX: Final = 9_000_000
-"""Factors of a factorial."""
+"""The most factors that ``factorial``, ``perm`` or ``comb`` may multiply."""
 _FACTORS_BITS: Final = 63
 """For a count of factors with more bits, Python raises OverflowError at once."""
 
@@ -36,17 +37,19 @@ _FACTORS_BITS: Final = 63
 # --- Ranges -------------------------------------------------------------------------------------------------
 
 _NO_NUMBERS: Final = (object, str, bytes, bytearray, list, tuple, dict, set, frozenset, type(None))
-"""An object that compares like one of these equals no integer."""
+"""An object that inherits ``__eq__`` from one of these types never equals an integer."""
 
 
 def searched(items: Any) -> Any:
-    """Returns ``items`` for ``in``, ``count`` or ``index``."""
+    """Prepares ``items`` for ``in``, ``count`` or ``index``: wraps a range so that the search is fast, and
+    returns anything else unchanged."""
     kind: Any = type(items)
     return _Range(items) if kind is range else items
 
 
 class _Range:
-    """Searches a range. Python compares anything but a plain integer with each element in turn."""
+    """Wraps a range to search it in constant time. Python itself scans the whole range for anything but a
+    plain integer."""
 
     __slots__ = ("_items", "count", "index")
 
@@ -61,6 +64,7 @@ class _Range:
 
 
 def _search(items: Any, method: str, *arguments: Any) -> Any:
+    """Calls ``count`` or ``index`` on a range, without scanning the whole range."""
     if len(arguments) != 1:
         return getattr(items, method)(*arguments)
     items, wanted = _narrowed(items, arguments[0])
@@ -68,7 +72,8 @@ def _search(items: Any, method: str, *arguments: Any) -> Any:
 
 
 def _narrowed(items: Any, item: Any) -> tuple[Any, Any]:
-    """A range and an item whose search is quick, and has the same result or error."""
+    """Returns a (range, item) pair that is fast to search, and that gives the same result or error as
+    searching ``items`` for ``item``."""
     kind: Any = type(item)
     if kind is int or kind is bool or not items:
         return items, item
@@ -89,7 +94,8 @@ def _narrowed(items: Any, item: Any) -> tuple[Any, Any]:
 
 
 def guarded(function: Any) -> Any:
-    """Returns a function that checks its arguments first, if it is one that can make a huge number."""
+    """Wraps ``function`` in a check of its arguments if it can produce a huge number. Returns any other
+    function unchanged."""
     for known, check in _CHECKS:
         if function is known:
             return partial(_checked, function, check)
@@ -97,7 +103,9 @@ def guarded(function: Any) -> Any:
 
 
 def _checked(steps_function: Any, steps_check: Any, *arguments: Any, **named: Any) -> Any:
-    if not named or steps_function is round:  # The others take their numbers by position.
+    """Runs ``steps_check`` on the arguments, and then calls ``steps_function`` with them."""
+    # Of the guarded functions, only round() is checked with keywords.
+    if not named or steps_function is round:
         with suppress(TypeError, ValueError):  # Wrong arguments: the function raises its own error.
             steps_check(*arguments, **named)
     if steps_function is round and _rounds_to_zero(arguments, named):
@@ -106,7 +114,8 @@ def _checked(steps_function: Any, steps_check: Any, *arguments: Any, **named: An
 
 
 def _rounds_to_zero(arguments: tuple[Any, ...], named: dict[str, Any]) -> bool:
-    """Whether an integer is rounded to far more digits than it has. Python computes that power of ten."""
+    """Whether ``round`` gets an integer and an ``ndigits`` so negative that the result is 0. Python would
+    first compute that huge power of ten."""
     given = dict(zip(("number", "ndigits"), arguments, strict=False)) | named
     kinds = {name: type(value) for name, value in given.items()}
     if len(arguments) + len(named) != 2 or kinds != {"number": int, "ndigits": int}:
@@ -159,7 +168,7 @@ def _check_comb(n: Any, k: Any) -> None:
 
 
 def check_power(base: Any, exponent: Any) -> None:
-    """Checks the power of a fraction."""
+    """Raises BrokeRule if ``base`` is a Fraction and ``base ** exponent`` would be too large to compute."""
     if type(base) is Fraction and type(exponent) is int and base:
         for part in (base.numerator, base.denominator):
             odd = abs(part) // (part & -part)
@@ -178,4 +187,4 @@ _CHECKS: Final[tuple[tuple[Any, Callable[..., None]], ...]] = (
     (math.perm, _check_perm),
 )
 GUARDED: Final = frozenset(function.__name__ for function, _ in _CHECKS)
-"""The names of the functions that :func:`guarded` knows."""
+"""The names of the functions whose arguments :func:`guarded` checks."""

@@ -1,4 +1,4 @@
-"""Puts counters into the source of users' machines, and calls of what ``steps.py`` has for them."""
+"""Instruments the source of users' state machines with step counters and with the checks in ``steps.py``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _CHECKS: Final = {
     "bytes": "sized",
     "filter": "settled",
 }
-"""By built-in function: what of ``steps`` its arguments go through."""
+"""Maps each built-in function to the function in ``steps.py`` that wraps its arguments."""
 _READERS: Final = frozenset(
     (
         "array.array",
@@ -49,7 +49,7 @@ _READERS: Final = frozenset(
         "itertools.zip_longest",
     )
 )
-"""Functions of other modules that keep the order of a set."""
+"""Library functions whose result exposes the iteration order of a set."""
 _SHOWING: Final = frozenset(
     (
         "center",
@@ -66,25 +66,29 @@ _SHOWING: Final = frozenset(
         "zfill",
     )
 )
-"""Methods that keep the order of the set that they are given, or make something of the given length."""
+"""Methods that expose the iteration order of a set argument, or whose result size depends on an argument."""
 _OPERATORS: Final[dict[type[ast.operator], str]] = {ast.LShift: "lshift", ast.Mult: "mul", ast.Pow: "pow"}
-"""These can make something huge of small operands."""
+"""Operators that can produce a huge result from small operands."""
 
 
 def _steps(name: str) -> ast.expr:
+    """Builds the expression ``__steps__.<name>``."""
     return ast.Attribute(ast.Name("__steps__", ast.Load()), name, ast.Load())
 
 
 def _call(name: str, *arguments: ast.expr) -> ast.expr:
+    """Builds a call of the function ``name`` in ``steps.py``."""
     return ast.Call(_steps(name), list(arguments), [])
 
 
 def _operation(name: str, *operands: ast.expr) -> ast.expr:
+    """Builds a size-checked call of the operator ``name``, such as ``mul`` or ``ipow``."""
     return _call("power" if name.endswith("pow") else "operate", ast.Constant(name), *operands)
 
 
 def _has_stars(node: ast.Call) -> bool:
-    """Whether a call unpacks arguments. Python's errors about those name the function."""
+    """Whether a call uses ``*`` or ``**`` arguments. Python's errors about them name the function, so
+    wrapping such a call would change its error text."""
     return any(isinstance(one, ast.Starred) for one in node.args) or not all(one.arg for one in node.keywords)
 
 
@@ -93,7 +97,7 @@ def _is_number(node: ast.expr) -> bool:
 
 
 def _is_constant(node: ast.expr) -> bool:
-    """Whether an expression is a number or text that the source states."""
+    """Whether an expression is a literal, or an f-string without placeholders."""
     return isinstance(node, ast.Constant) or (
         isinstance(node, ast.JoinedStr) and all(map(_is_constant, node.values))
     )
@@ -104,10 +108,10 @@ def _is_unpacking(node: ast.expr) -> bool:
 
 
 def counting(tree: ast.Module) -> ast.Module:
-    """The source of a module, with a counter in each loop and function. Changes ``tree``."""
+    """Adds a step counter to each loop and function of ``tree``, in place, and returns the tree."""
     start = int(ast.get_docstring(tree) is not None)
     start += sum(isinstance(one, ast.ImportFrom) and one.module == "__future__" for one in tree.body)
-    # It comes first, so that the module's own `sum` replaces it.
+    # Bind the portable `sum` at the top, so that a `sum` defined by the module overrides it.
     tree.body.insert(start, ast.Assign([ast.Name("sum", ast.Store())], _steps("portable_sum")))
     counted: ast.Module = ast.fix_missing_locations(_Counting(imports(tree)).visit(tree))
     return counted

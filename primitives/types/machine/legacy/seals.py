@@ -1,13 +1,14 @@
-"""Hashes the source that a version of a user's state machine can run. This *seal* may refuse a start
-(``shards/replica/system/seals.py``), but never decides a result.
+"""Hashes the source that a version of a user's state machine can run. The result is the version's *seal*. A
+changed seal can stop a node from starting (``shards/replica/system/seals.py``), but never affects the result
+of a call.
 
 A seal has a hash for each top-level name of the project that the class reaches. That hash covers the
-statements which bind or change the name. Any module can fill a container that the name holds, so it also
-covers the contents after the import, and leads to the code among them (``contents.py``). Of a
-library, only the imported name counts.
+statements which bind or change the name. Any module can fill a container that the name holds, so the hash
+also covers the contents after the import, and the code that they refer to (``contents.py``). Of a library,
+only the imported name counts.
 
 Clusters store seals, so the same source must have the same seal in every release. That is why this file and
-``syntax.py`` share no code with ``checks.py``, which may learn more.
+``syntax.py`` share no code with ``checks.py``, whose rules may change.
 """
 
 from __future__ import annotations
@@ -28,16 +29,18 @@ from quorate.primitives.types.machine.legacy.syntax import Dotted
 from quorate.primitives.types.machine.project import project_spec
 
 _READ: Final[dict[str, tuple[ModuleSpec, ast.Module]]] = {}
-"""Python imports a module once, so a later edit of its file is not what this process runs."""
+"""Caches each module's spec and syntax tree by module name. Python imports a module only once, so a later
+edit of the file must be ignored."""
 
 
 class LostAssert(Exception):
-    """Python has removed an ``assert`` that the class reaches. The argument is the name that has it."""
+    """Raised when ``python -O`` has removed an ``assert`` that the class can reach. The argument is the
+    top-level name that contains it."""
 
 
 def seal_of(kind: type, module: ModuleType, tree: ast.Module) -> dict[str, str]:
-    """Returns the hashes by qualified name, and under ``""`` the name of the class's module, which was
-    compiled from ``tree``. Raises :class:`LostAssert`."""
+    """Computes a class's seal: a hash for each qualified name that the class reaches, plus the name of its
+    module under the key ``""``. ``tree`` is the source of ``module``. Raises :class:`LostAssert`."""
     names = [name for name, one in vars(module).items() if one is kind]
     project = _Project(kind, module, tree)
     waiting: list[tuple[str, Dotted]]
@@ -86,16 +89,18 @@ class _Project:
         self._add(module.__name__, tree, module.__spec__.parent if module.__spec__ else "")
 
     def hashes(self) -> dict[str, str]:
-        """The hashes of the visited names."""
+        """Returns the hash of each visited name."""
         texts = {name: "\n".join([*forms, *sorted(self._held[name])]) for name, forms in self._forms.items()}
         return {name: hashlib.sha256(texts[name].encode()).hexdigest()[:12] for name in sorted(texts)}
 
     def visit(self, module: str, dotted: Dotted) -> Iterator[tuple[str, Dotted]]:
-        """Hashes the first name of ``dotted`` in ``module``. Yields the names that it leads to."""
+        """Adds the first name of ``dotted`` in ``module`` to the seal. Yields the (module, dotted name) pairs
+        that it refers to, which must be visited too."""
         source = self._source(module)
         if source is None:
             return
-        # An import inside a method would otherwise read the file later, perhaps after a deployment.
+        # Import the module now. Otherwise an import inside a method would read the file later, perhaps after
+        # a deployment has changed it.
         loaded = self._module if module == self._module.__name__ else import_module(module)
         if not dotted:  # The module itself is a value, as in getattr(rules, name).
             yield from ((module, (name,)) for name in source.statements)
@@ -131,7 +136,8 @@ class _Project:
     def _used(
         self, key: str, module: str, source: _Source, statement: ast.stmt
     ) -> Iterator[tuple[str, Dotted]]:
-        """Yields the names that a statement reads, which is part of the hash of ``key``."""
+        """Yields the (module, dotted name) pairs that ``statement`` reads. The statement belongs to the
+        top-level name ``key``, which is recorded if ``python -O`` would change it."""
         if any(map(syntax.is_optimized_away, ast.walk(statement))):
             self.asserting.add(key)
         imported = list(syntax.imported(statement, source.package))
@@ -143,7 +149,8 @@ class _Project:
     def _visit_value(
         self, key: str, value: object, rest: Dotted, statements: list[ast.stmt]
     ) -> Iterator[tuple[str, Dotted]]:
-        """Adds what ``key`` holds to its hash. Yields the names that the code in it leads to."""
+        """Adds the run-time contents of ``value`` to the hash of ``key``. Yields the names of the code that
+        those contents refer to."""
         contents, held = Contents(self._module.__name__, self._is_project), self._held[key]
         held.update(contents.held(key, value, rest))
         if isinstance(value, type):
@@ -159,17 +166,20 @@ class _Project:
                     continue
                 if isinstance(one, (ast.ClassDef, ast.FunctionDef)):
                     yield module, (one.name,)
-                elif one not in statements:  # It may bind no name, like register(lambda x: x // 2).
+                # The statement may bind no name, like register(lambda x: x // 2).
+                elif one not in statements:
                     held.add(syntax.form(one))
                     yield from self._used(key, module, source, one)
 
     def _is_project(self, module: object) -> bool:
         try:
             return isinstance(module, str) and self._source(module) is not None
-        except ModuleNotFoundError:  # A class may claim any module.
+        except ModuleNotFoundError:  # A class's __module__ can name a module that does not exist.
             return False
 
     def _source(self, module: str) -> _Source | None:
+        """Returns the parsed statements of a project module, or None if the module is not part of the
+        project."""
         if module not in self._sources:
             self._sources[module] = None
             if (spec := project_spec(module, self._kind.__module__)) is not None:
@@ -177,6 +187,7 @@ class _Project:
         return self._sources[module]
 
     def _add(self, module: str, tree: ast.Module, package: str | None) -> None:
+        """Indexes a module's syntax tree and caches the result."""
         machines = {one.__name__ for one in self._kind.__mro__ if one.__module__ == module}
         self._sources[module] = _Source(tree, package or "", machines)
 
@@ -188,6 +199,7 @@ def _offers(module: str, name: str) -> bool:
 
 
 def _tree(spec: ModuleSpec) -> ast.Module:
+    """Returns a module's syntax tree, parsing its file only once. The tree is empty if there is no source."""
     if spec.name not in _READ or _READ[spec.name][0] is not spec:
         path = Path(spec.origin or "")
         has_source = path.suffix == ".py" and path.is_file()

@@ -16,7 +16,7 @@ _PLAIN: Final = frozenset((str, int, bool, float, bytes, type(None)))
 
 
 def ordered(items: Any) -> Any:
-    """Sorts ``items`` if it is a set."""
+    """Returns a sorted list if ``items`` is a set, and otherwise ``items`` unchanged."""
     if not isinstance(items, (set, frozenset)):
         return items
     try:
@@ -28,26 +28,27 @@ def ordered(items: Any) -> Any:
 
 
 def _has_set(item: object) -> bool:
-    """Whether an element of a set is or has a set. Comparing these does not order them."""
+    """Whether a set element is a frozenset, or a tuple that contains one. ``<`` on sets tests for subsets, so
+    it cannot sort such elements."""
     if isinstance(item, frozenset):
         return True
     return type(item) is tuple and any(map(_has_set, item))
 
 
 def settled(items: Any) -> Any:
-    """Returns an equal set in sorted order for a set, and anything else as it is."""
+    """Converts a set to an equal set that iterates in sorted order. Returns anything else unchanged."""
     if not isinstance(items, (set, frozenset)):
         return items
     return _FrozenSet(items) if isinstance(items, frozenset) else _Set(items)
 
 
 def each_settled(items: Iterable[Any]) -> Iterator[Any]:
-    """Iterates over ``items``, some of which may be sets."""
+    """Iterates over ``items``, replacing each set with an equal set that iterates in sorted order."""
     return map(settled, items)
 
 
 class _Set(set[Any]):
-    """A set in sorted order."""
+    """A set that iterates and prints in sorted order."""
 
     def __iter__(self) -> Iterator[Any]:
         return iter(ordered(frozenset(set.__iter__(self))))
@@ -57,7 +58,7 @@ class _Set(set[Any]):
 
 
 class _FrozenSet(frozenset[Any]):
-    """The same, unchangeable."""
+    """A frozenset that iterates and prints in sorted order."""
 
     def __iter__(self) -> Iterator[Any]:
         return iter(ordered(frozenset(frozenset.__iter__(self))))
@@ -73,7 +74,7 @@ _DEPTH_MAX: Final = 20
 
 
 def shown(value: Any, depth: int = _DEPTH_MAX) -> Any:
-    """Returns what has the same text as ``value``, with the sets in its lists and dicts in sorted order."""
+    """Returns a value that prints like ``value``, except that all sets in it print in sorted order."""
     if type(value) in _PLAIN or not _shows_set(value, depth):
         return value
     if type(value) is dict:
@@ -84,7 +85,8 @@ def shown(value: Any, depth: int = _DEPTH_MAX) -> Any:
 
 
 def _shows_set(value: Any, depth: int) -> bool:
-    """Whether the text of ``value`` has that of a set. A list may be in itself, so there is a limit."""
+    """Whether ``value`` is or contains a set, at most ``depth`` levels down. The limit is needed because a
+    list can contain itself."""
     kind = type(value)
     if kind in _PLAIN or not depth:
         return False
@@ -96,7 +98,8 @@ def _shows_set(value: Any, depth: int) -> bool:
 
 
 def formatted(owner: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Calls a method ``format``. Its named arguments may have any name, which mypyc would not allow."""
+    """Calls ``owner.format(...)``. For a string, first checks the field widths and sorts any sets among the
+    arguments. A keyword argument may have any name, even ``owner``, which mypyc would not allow."""
     if not isinstance(owner, str):
         return owner.format(*arguments, **named)
     check_format(owner, arguments, named)

@@ -14,18 +14,20 @@ from string import Formatter
 from typing import Any, Final
 
 SIZE_MAX: Final = 1 << 24
-"""Elements of a text or list that one step makes, or of what it reads."""
+"""The most elements of a string or list that one step may create or read."""
 BITS_MAX: Final = 1 << 20
-"""Bits of an integer that one step makes."""
+"""The most bits of an integer that one step may create."""
 _RESERVE_BYTES: Final = 1 << 26
 
 
 class BrokeRule(Exception):
-    """A machine took too many steps, or depended on an order that differs between replicas."""
+    """Raised when a state machine took too many steps, or depended on an order that differs between
+    replicas."""
 
 
 def is_memory_short() -> bool:
-    """Whether this node lacks memory. If it does not, a step that raised MemoryError wanted far too much."""
+    """Whether this node is really low on memory. If it is not, a MemoryError means that the step asked for
+    far too much."""
     try:
         bytearray(_RESERVE_BYTES)
     except MemoryError:
@@ -40,7 +42,8 @@ def limit(size: int, most: int = SIZE_MAX) -> None:
 
 
 def capped(items: Any) -> Any:
-    """Returns ``items`` for a function that reads all of them at once. An iterator may have no end."""
+    """Limits the length of ``items``, for a function that consumes all of them at once. A range is checked
+    now, and an iterator, which may be endless, while it is read."""
     if isinstance(items, range):
         limit((items.stop - items.start) // items.step)
     elif hasattr(type(items), "__next__"):
@@ -50,7 +53,8 @@ def capped(items: Any) -> Any:
 
 
 def _stopped(left: repeat[bool]) -> Iterator[Any]:
-    """Comes after the last element. Stops the call if there were too many."""
+    """An empty iterator, chained after the real elements, that raises BrokeRule if they have used up
+    ``left``."""
     if not operator.length_hint(left):
         raise BrokeRule(f"a step would read more than {SIZE_MAX} elements")
     yield from ()
@@ -66,7 +70,8 @@ _PERCENT: Final = re.compile(
 
 
 def spec(text: Any) -> Any:
-    """Returns the specification of a format, such as ``>20``, whose width or precision may be too large."""
+    """Returns a format specification such as ``>20`` unchanged. Raises BrokeRule if its width or precision is
+    too large."""
     if isinstance(text, str):
         for number in _LONG_NUMBER.findall(text):
             limit(int(number[:20]))
@@ -90,7 +95,8 @@ def check_format(template: str, arguments: tuple[Any, ...], named: dict[str, Any
 
 
 def check_method(owner: Any, name: str, arguments: tuple[Any, ...]) -> None:
-    """Checks the size of what a method of a text or integer makes."""
+    """Raises BrokeRule if calling the str, bytes or int method ``name`` would create a result that is too
+    large."""
     if isinstance(owner, (str, bytes, int)):
         _only_broken_rules(_check_method, owner, name, arguments)
 
@@ -123,7 +129,8 @@ def _check_percent(template: str | bytes, values: Any) -> None:
 
 
 def _only_broken_rules(check: Callable[..., object], *arguments: Any) -> None:
-    """Runs a check of a step. If the step itself is wrong, it raises its own error afterwards."""
+    """Runs a size check, and ignores every error except BrokeRule. If the arguments are invalid, the real
+    operation raises its own error afterwards."""
     try:
         check(*arguments)
     except BrokeRule:
@@ -136,7 +143,8 @@ def _only_broken_rules(check: Callable[..., object], *arguments: Any) -> None:
 
 
 def operate(name: str, left: Any, right: Any) -> Any:
-    """Applies ``*``, ``**`` or ``<<``, or one of these in place, by its name in the module ``operator``."""
+    """Checks the size of the result, and applies ``*``, ``**`` or ``<<``, or an in-place form. ``name`` is
+    the function's name in the ``operator`` module."""
     kind = name.removeprefix("i")
     if kind == "mul":
         for one, times in ((left, right), (right, left)):
@@ -154,7 +162,7 @@ def operate(name: str, left: Any, right: Any) -> Any:
 
 
 def percent(template: Any, values: Any) -> Any:
-    """Applies ``%`` to what may be a text with widths."""
+    """Returns ``template % values``. If ``template`` is a format string, first checks its field widths."""
     if isinstance(template, (str, bytes)):
         _only_broken_rules(_check_percent, template, values)
     return template % values

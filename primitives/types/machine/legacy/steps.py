@@ -55,9 +55,9 @@ __all__ = [
 ]
 
 STEPS_MAX: Final = 100_000
-"""Passes of loops and calls of functions in one call of a machine."""
+"""The most loop iterations and function calls that one state machine call may make."""
 DEPTH_MAX: Final = 100
-"""Functions of the module that wait for one another."""
+"""The maximum nesting depth of calls to the module's functions."""
 
 
 class _Steps:
@@ -71,12 +71,13 @@ class _Steps:
 
 
 _current: Final[ContextVar[_Steps | None]] = ContextVar("steps", default=None)
-"""Nodes in threads of one process count separately. None: a program calls the module's functions itself."""
+"""The step budget of the current call, or None if steps are not counted, as when a program calls the module's
+functions directly. It is a context variable so that nodes in threads of one process count separately."""
 
 
 def begin(level: int = 0) -> None:
-    """Starts to count for another call, which has the features of ``level``. From level 16 on, nothing is
-    counted: a node keeps its copy of a module until it restarts."""
+    """Resets the step budget for a new call at feature level ``level``. From level 16 on nothing is counted,
+    although a node keeps running its instrumented copy of a module until it restarts."""
     any_python.set(level >= LEVEL_OF_ANY_PYTHON)
     is_counted = level < LEVEL_OF_EFFECTS
     _current.set(_Steps() if is_counted else None)
@@ -84,7 +85,7 @@ def begin(level: int = 0) -> None:
 
 
 def step() -> None:
-    """Counts a step, and checks the time of the call."""
+    """Counts one step. Raises if the call has exceeded its step budget or its time limit."""
     steps = _current.get()
     if steps is None:
         return
@@ -97,7 +98,7 @@ def step() -> None:
 
 
 def enter() -> None:
-    """Counts the call of a function."""
+    """Counts a function call as one step, and increases the nesting depth."""
     step()
     steps = _current.get()
     if steps is None:
@@ -108,7 +109,7 @@ def enter() -> None:
 
 
 def leave() -> None:
-    """Undoes the depth of :func:`enter`."""
+    """Decreases the nesting depth when a function returns; the counterpart of :func:`enter`."""
     steps = _current.get()
     if steps is not None:
         steps.depth -= 1
@@ -124,7 +125,8 @@ def each(items: Iterable[Any]) -> Iterator[Any]:
 
 
 def pairs(items: Iterable[Any]) -> Iterator[Any]:
-    """Like :func:`each`, for a loop that takes each item apart."""
+    """Iterates over ``items`` and counts the steps, for a loop that unpacks each item. An item that is a set
+    unpacks in sorted order."""
     return map(settled, each(items))
 
 
@@ -132,24 +134,28 @@ def pairs(items: Iterable[Any]) -> Iterator[Any]:
 
 
 def whole(items: Any) -> Any:
-    """Returns ``items`` for a function that reads all of them at once, or makes that many bytes."""
+    """Prepares ``items`` for a function that consumes all of them at once: limits their number, and turns a
+    set into a sorted list."""
     return ordered(capped(items))
 
 
 def gathered(items: Any) -> Any:
-    """Like :func:`whole`, for functions that can also use a set as such."""
+    """Prepares ``items`` for a function that consumes all of them at once: limits their number, and makes a
+    set iterate in sorted order. Unlike with :func:`whole`, a set stays a set."""
     return settled(capped(items))
 
 
 def sized(size: Any) -> Any:
-    """Returns the argument of ``bytes``, which may be a length."""
+    """Checks and returns the argument of ``bytes`` or ``bytearray``, which is either a length or an
+    iterable."""
     if isinstance(size, int):
         limit(size)
     return whole(size)
 
 
 def method(owner: Any, name: str, *arguments: Any) -> Any:
-    """Calls a method that would show the order of a set, or that can make something huge."""
+    """Calls the method ``name`` of ``owner``, with set arguments in sorted order and a limit on the result's
+    size. ``set.pop`` removes the first element in sorted order."""
     if name == "pop":
         if not isinstance(owner, set) or not owner:
             return owner.pop()
@@ -169,11 +175,12 @@ def method(owner: Any, name: str, *arguments: Any) -> Any:
 
 
 def power(name: str, base: Any, exponent: Any) -> Any:
-    """Like :func:`operate`, for ``**``."""
+    """Applies ``**`` or ``**=`` after checking that the result is not too large."""
     check_power(base, exponent)
     return operate(name, base, exponent)
 
 
 def remainder(left: Any, right: Any) -> Any:
-    """Applies ``%``, which also formats texts."""
+    """Returns ``left % right``. For string formatting, checks the field widths and prints sets in sorted
+    order."""
     return percent(left, shown(right) if isinstance(left, (str, bytes)) else right)

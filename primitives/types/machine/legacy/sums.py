@@ -1,7 +1,8 @@
-"""The ``sum`` in the module of a user's state machine, which rounds alike on every Python.
+"""A replacement for ``sum`` in users' state machine modules, which rounds the same way on every Python
+version.
 
-Python 3.12 began to correct the rounding errors of ``sum``, and 3.14 corrects more of them. This one adds
-from left to right, like Python 3.11 and like a loop with ``+=``. That rule needs no special case for
+Python 3.12 began to correct the rounding errors of ``sum``, and 3.14 corrects more of them. This replacement
+adds from left to right, like Python 3.11 and like a loop with ``+=``. That rule needs no special case for
 infinities or mixed types. A class that wants the exact sum has ``math.fsum``.
 """
 
@@ -13,15 +14,19 @@ from operator import add
 from typing import Any, Final
 
 any_python: Final[ContextVar[bool]] = ContextVar("any_python", default=False)
-"""Whether the call has ``LEVEL_OF_ANY_PYTHON``. An import lacks it: old entries use its constants, too."""
+"""Whether the current call runs at ``LEVEL_OF_ANY_PYTHON`` or above. It is false while a module is imported,
+because old log entries also use the constants computed then."""
 
 
 def _in_order(items: Any, /, start: Any = 0) -> Any:
-    return reduce(add, items, sum((), start))  # The built-in function refuses to start with a text.
+    """Adds ``items`` to ``start`` from left to right, without correcting rounding errors."""
+    # sum((), start) raises the built-in's error if start is a string.
+    return reduce(add, items, sum((), start))
 
 
 class _Sum:
-    """Looks like the built-in function to old log entries. A function would become a method in a class."""
+    """A callable that behaves exactly like the built-in ``sum`` for old log entries. It is an object because
+    a plain function would become a bound method when stored in a class."""
 
     def __call__(self, /, *arguments: Any, **named: Any) -> Any:
         return _in_order(*arguments, **named) if any_python.get() else sum(*arguments, **named)

@@ -20,7 +20,8 @@ _NAME: Final = re.compile(r"[A-Za-z_]\w*(?:\.\w+)*")
 
 def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
     """Returns a module's statements without docstrings, annotations, and blocks that no node runs. Libraries
-    read the annotations of a class's fields, so these stay, except in the classes ``machines``."""
+    read the annotations of a class's fields, so those are kept, except in the classes named in
+    ``machines``."""
     tree = deepcopy(tree)
     waiting: list[ast.AST] = [tree]
     while waiting:
@@ -38,6 +39,8 @@ def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
 
 
 def _effective(body: list[ast.stmt], *, has_fields: bool) -> Iterator[ast.stmt]:
+    """Yields the statements of ``body`` that have an effect on a node. Annotations are kept only if
+    ``has_fields``."""
     for one in body:
         match one:
             case ast.Pass() | ast.Expr(value=ast.Constant()):
@@ -54,12 +57,13 @@ def _effective(body: list[ast.stmt], *, has_fields: bool) -> Iterator[ast.stmt]:
 
 
 def form(node: object) -> str:
-    """Writes a tree without positions, and without the empty fields that a new Python may add."""
+    """Serializes a syntax tree as text, without positions, and without the empty fields that a new Python may
+    add."""
     if isinstance(node, list):
         return f"[{','.join(map(form, node))}]"
     if isinstance(node, (ast.Constant, ast.MatchSingleton)):
         return ascii(node.value)
-    if isinstance(node, ast.JoinedStr):  # Pythons split the text of an f-string differently.
+    if isinstance(node, ast.JoinedStr):  # Python versions split the text of an f-string differently.
         parts: list[object] = []
         values = [one.value if isinstance(one, ast.Constant) else one for one in node.values]
         for is_text, run in groupby(filter(None, values), lambda one: isinstance(one, str)):
@@ -110,7 +114,8 @@ def bound(nodes: Iterable[ast.AST]) -> set[str]:
 
 def changed(statement: ast.stmt, functions: Mapping[str, ast.FunctionDef], modules: set[str]) -> set[str]:
     """Returns the names whose values a top-level statement may change, as ``RATES.update(…)`` does. That
-    includes what the module's ``functions`` change when it calls them, or decorates with them."""
+    includes the names changed by any of the module's ``functions`` that the statement calls or uses as a
+    decorator."""
     nodes = list(_in_scope([statement]))
     names = _changed_by(nodes, modules)
     for call in _calls(nodes):
@@ -128,6 +133,8 @@ def changed(statement: ast.stmt, functions: Mapping[str, ast.FunctionDef], modul
 
 
 def _changed_by(nodes: list[ast.AST], modules: set[str]) -> set[str]:
+    """Returns the names whose attributes or items ``nodes`` assign, or whose methods they call for a side
+    effect. Calls on ``modules`` do not count."""
     parts = (one for one in nodes if isinstance(one, (ast.Attribute, ast.Subscript)))
     receivers = {_root(one) for one in _calls(nodes) if isinstance(getattr(one, "func", one), ast.Attribute)}
     return {_root(one) for one in parts if not isinstance(one.ctx, ast.Load)} | (receivers - modules)
@@ -142,13 +149,15 @@ def _calls(nodes: list[ast.AST]) -> Iterator[ast.expr]:
 
 
 def _root(node: ast.expr) -> str:
+    """Returns the leftmost name of an expression, such as ``a`` for ``a.b(c)[0]``, or an empty string."""
     while isinstance(node, (ast.Attribute, ast.Call, ast.Subscript)):
         node = node.func if isinstance(node, ast.Call) else node.value
     return node.id if isinstance(node, ast.Name) else ""
 
 
 def used(node: ast.AST, local: frozenset[str] = frozenset()) -> Iterator[tuple[Dotted, bool]]:
-    """Yields each name that a node reads, and whether it may be one of the module."""
+    """Yields each dotted name that ``node`` reads, and whether it may refer to a module-level name rather
+    than a local variable."""
     if name := _dotted(node):
         yield name, name[0] not in local
         return
@@ -168,6 +177,7 @@ def used(node: ast.AST, local: frozenset[str] = frozenset()) -> Iterator[tuple[D
 
 
 def _dotted(node: ast.AST) -> Dotted:
+    """Returns the parts of a dotted name that is read, or an empty tuple for any other node."""
     if isinstance(node, ast.Attribute) and (left := _dotted(node.value)):
         return (*left, node.attr)
     return (node.id,) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load) else ()

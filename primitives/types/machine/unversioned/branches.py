@@ -18,14 +18,14 @@ from typing import Any, Final
 _UNKNOWN: Final = object()
 _DEPTH_MAX: Final = 8
 _LIBRARIES: Final = sys.stdlib_module_names | {"quorate"}
-"""Their sources may differ between replicas."""
+"""Packages that the analysis does not enter, because their source may differ between replicas."""
 Sources = Mapping[str, bytes]
 """The contents of source files, by path."""
 
 
 def sources_of(kind: type) -> Sources:
-    """Reads the files with the methods of a user's class, and with the functions and modules that they
-    name."""
+    """Reads the source files that define a user's class's methods, and the files of the functions and modules
+    that those methods refer to."""
     classes = (one for one in kind.__mro__ if one.__module__ != "quorate")
     members = (inspect.unwrap(one) for base in classes for one in vars(base).values() if callable(one))
     methods = [one for one in members if inspect.isfunction(one)]
@@ -39,25 +39,28 @@ def sources_of(kind: type) -> Sources:
 
 @lru_cache(16)
 def _definitions(source: bytes) -> dict[int, ast.FunctionDef]:
+    """Maps the first line of each function in ``source``, including its decorators, to the function's syntax
+    tree."""
     functions = (one for one in ast.walk(ast.parse(source)) if isinstance(one, ast.FunctionDef))
     return {(one.decorator_list[0] if one.decorator_list else one).lineno: one for one in functions}
 
 
 def definition(function: Any, sources: Sources) -> ast.FunctionDef | None:
-    """Returns the syntax tree of a function, if it is in these files."""
+    """Returns the syntax tree of a function, or None if its file is not in ``sources``."""
     code = getattr(inspect.unwrap(function), "__code__", None)
     return None if code is None else _definitions(sources.get(code.co_filename, b"")).get(code.co_firstlineno)
 
 
 def reached(method: Any, kind: type, former: int, sources: Sources) -> set[object]:
-    """Identifies the statements that ``method`` may run in the class ``kind``, for this ``former``."""
+    """Returns identifiers of the statements that ``method`` may run in the class ``kind`` when it converts
+    from version ``former``."""
     found: set[object] = set()
     _Walk(kind, sources, found, 0).enter(method, [kind, former], {})
     return found
 
 
 class _Walk:
-    """Follows one call of a function."""
+    """Statically traces one function call, and records the statements that it may run for a given version."""
 
     def __init__(self, kind: type, sources: Sources, found: set[object], depth: int) -> None:
         self._kind: Final = kind
@@ -65,13 +68,14 @@ class _Walk:
         self._found: Final = found
         self._depth: Final = depth
         self._names: dict[str, Any] = {}
-        """The known values. The class stands for ``self``."""
+        """The variables whose values are known. ``self`` is represented by the class."""
         self._versions: dict[str, int] = {}
-        """The variables that derive from ``former``."""
+        """The variables that are derived from the version argument ``former``, with their values."""
         self._place = ""
 
     def enter(self, function: Any, arguments: list[Any], named: dict[str, Any]) -> None:
-        """Follows a function, if it has a source."""
+        """Traces a call of ``function`` with these arguments. Does nothing if its source is unavailable or
+        the calls nest too deeply."""
         tree = definition(function, self._sources)
         if tree is None or self._depth > _DEPTH_MAX:
             return
@@ -85,28 +89,33 @@ class _Walk:
         self._follow(tree.body)
 
     def _depends(self, node: ast.AST) -> bool:
+        """Whether ``node`` uses a variable derived from the version, or a ``VERSION`` attribute."""
         return any(
             getattr(one, "id", "") in self._versions or getattr(one, "attr", "") == "VERSION"
             for one in ast.walk(node)
         )
 
     def _value(self, node: ast.expr) -> Any:
+        """Evaluates an expression from the known variables. Returns ``_UNKNOWN`` if it contains a call or
+        cannot be evaluated."""
         if any(isinstance(one, ast.Call) for one in ast.walk(node)):
             return _UNKNOWN
         try:
             return eval(ast.unparse(node), {**self._names, **self._versions, "__builtins__": {}})
         except (NameError, AttributeError, TypeError, LookupError, ArithmeticError, SyntaxError):
-            return _UNKNOWN  # It needs a row or a variable.
+            return _UNKNOWN  # The expression depends on a row or on an unknown variable.
 
     def _mark(self, node: ast.stmt | ast.expr, variant: object = None) -> None:
+        """Records that ``node`` may run. Different ``variant`` values count as different code."""
         self._found.add((self._place, node.lineno, node.col_offset, variant))
 
     def _mark_each_version(self, node: ast.expr) -> None:
+        """If ``node`` depends on the version, records it as different code for each version."""
         if self._depends(node):
             self._mark(node, tuple(self._versions.values()))
 
     def _decide(self, test: ast.expr) -> bool | None:
-        """The result of a condition, or None if the version does not decide it."""
+        """Evaluates a condition. Returns None if the version alone does not decide it."""
         if isinstance(test, ast.BoolOp):
             results, decisive = {self._decide(one) for one in test.values}, isinstance(test.op, ast.Or)
             return decisive if decisive in results else None if None in results else not decisive
@@ -119,10 +128,11 @@ class _Walk:
         return bool(value)
 
     def _follow(self, body: list[ast.stmt]) -> bool:
-        """Returns whether the function may go on after these statements."""
+        """Traces these statements, and returns whether execution may continue after them."""
         return all(self._step(node) for node in body)
 
     def _step(self, node: ast.stmt) -> bool:
+        """Traces one statement, and returns whether execution may continue after it."""
         match node:
             case ast.If():
                 result = self._decide(node.test)
@@ -144,6 +154,7 @@ class _Walk:
         return not isinstance(node, ast.Return)
 
     def _look_into(self, node: ast.AST) -> None:
+        """Traces the nested statements of ``node``, and its subexpressions that depend on the version."""
         for part in ast.iter_child_nodes(node):
             if isinstance(part, ast.stmt):
                 self._step(part)
@@ -152,7 +163,7 @@ class _Walk:
                 self._look_into(part)
 
     def _use(self, node: ast.AST) -> None:
-        """Marks what an expression selects by the version."""
+        """Records the code that an expression selects based on the version."""
         match node:
             case ast.Compare():
                 self._mark(node, self._decide(node))
@@ -175,6 +186,8 @@ class _Walk:
         return isinstance(choices, (dict, range)) and index in (_UNKNOWN, *choices)
 
     def _call(self, node: ast.Call) -> None:
+        """Traces into a called function, passing on the arguments that are ``self`` or depend on the
+        version."""
         def passed(one: ast.expr) -> Any:
             value = self._value(one)
             return value if value is self._kind or self._depends(one) else _UNKNOWN

@@ -1,7 +1,8 @@
 """Runs each version's conversion, its method ``upgraded``, once and in order; from feature level 14 on.
 
 An upgrade takes a state machine through each version in turn. A later class inherits a conversion, or calls
-it through ``super()``, so each conversion is wrapped, and does nothing for rows that it has converted.
+it through ``super()``, so each conversion is wrapped, and does nothing for rows that it has already
+converted.
 
 A method that branches on its argument ``former`` may serve several versions; ``branches.py`` finds
 out which. If it has code for an older version, it replaces the conversions in between. If it has code for a
@@ -28,17 +29,18 @@ _is_upgrading: Final = ContextVar("is_upgrading", default=False)
 
 
 class _Conversion:
-    """A method ``upgraded``, and the class to whose version it converts."""
+    """Wraps a user's ``upgraded`` method, together with the class whose version it converts to."""
 
     def __init__(self, method: Callable[..., Any], kind: Any) -> None:
         self.method: Final = method
         self._kind: Final = kind
         self._sources: Final = sources_of(kind)
-        """Read when the class is defined, since a deployment may replace the files before an upgrade."""
+        """The class's source files. They are read when the class is defined, since a deployment may replace
+        them before an upgrade."""
 
     @cached_property
     def attributes(self) -> set[str]:
-        """The tables and methods that it uses."""
+        """The names of the attributes of ``self`` (tables and methods) that the conversion method uses."""
         nodes = ast.walk(definition(self.method, self._sources) or ast.Pass())
         return {
             one.attr for one in nodes if isinstance(one, ast.Attribute) and ast.unparse(one.value) == "self"
@@ -68,12 +70,14 @@ class _Conversion:
         return False
 
     def reached(self, kind: type, former: int) -> set[object]:
-        """The statements that the method may run in the class ``kind``."""
+        """Returns identifiers of the statements that the method may run in the class ``kind`` when it
+        converts from version ``former``."""
         return reached(self.method, kind, former, self._sources)
 
     def is_done(self, kind: type, former: int) -> bool:
-        """Whether the rows of the version ``former`` have had all that the method would do to them. The first
-        version has no conversion of its own, so its method is meant for all later ones."""
+        """Whether the method has nothing left to do for rows of version ``former``, because all its code for
+        that version ran in an earlier upgrade. Always false for a method of version 1: that version needs no
+        conversion, so its method is meant for all later versions."""
         version: int = self._kind.VERSION
         if not 1 < version <= former:
             return False
@@ -82,19 +86,21 @@ class _Conversion:
 
 
 def _conversion(kind: Any) -> _Conversion | None:
+    """Returns the wrapper record of a class's ``upgraded`` method, or None if the method is not wrapped."""
     found: _Conversion | None = getattr(kind.upgraded, _CONVERSION, None)
     return found
 
 
 def unwrapped(method: Any) -> Any:
-    """Returns a method as the user wrote it."""
+    """Returns a method as the user wrote it, without the wrapper that :func:`adopt` puts around
+    ``upgraded``."""
     conversion = getattr(method, _CONVERSION, None)
     return method if conversion is None else conversion.method
 
 
 def adopt(kind: Any) -> None:
-    """Makes the method ``upgraded`` of a new class the conversion of its version, unless it belongs to an
-    earlier one."""
+    """Wraps a new class's ``upgraded`` method as the conversion to that class's version. Does nothing if the
+    method is just an earlier version's inherited conversion."""
     inherited = None if "upgraded" in vars(kind) else _conversion(kind)
     if inherited is not None and not inherited.delegates_to(kind):
         return
@@ -113,8 +119,8 @@ def adopt(kind: Any) -> None:
 
 
 def next_version(former: int, classes: Mapping[int, type]) -> int:
-    """Returns the version whose class converts the rows of the version ``former``. ``classes`` has the
-    versions up to the wanted one."""
+    """Returns the version whose class converts the rows of the version ``former``. ``classes`` maps each
+    version, up to the target version, to its class."""
     following, *later = sorted(version for version in classes if version > former)
     for version in reversed(later):
         kind = classes[version]
@@ -125,9 +131,9 @@ def next_version(former: int, classes: Mapping[int, type]) -> int:
 
 
 def is_redone_in_parts(version: int, classes: Mapping[int, type]) -> bool:
-    """Whether the next version overrides the helper of this version's conversion, and calls it by a timer.
-    The error about too many rows advises that, so it replaces a conversion that has failed with this
-    error."""
+    """Whether the next version overrides the helper of this version's conversion, and calls it from a timer.
+    The error message for too many rows recommends that fix, so such a version replaces a conversion that has
+    failed with this error."""
     following = classes[min((one for one in classes if one > version), default=version)]
     failed, redone = _conversion(classes[version]), _conversion(following)
     if failed is None or redone is None or "after" in failed.attributes:
@@ -136,7 +142,8 @@ def is_redone_in_parts(version: int, classes: Mapping[int, type]) -> bool:
 
 
 def convert(machine: Any, former: int) -> None:
-    """Calls a state machine's ``upgraded``, without the conversions that ``former`` has had."""
+    """Calls a state machine's ``upgraded``, skipping the inherited conversions that rows of version
+    ``former`` have already been through."""
     token = _is_upgrading.set(True)
     try:
         machine.upgraded(former)
