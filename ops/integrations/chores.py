@@ -1,4 +1,5 @@
-"""Removes what other programs have left behind. No program runs for that purpose, so each does its share."""
+"""Periodic background cleanup of what other processes have left behind. There is no dedicated cleanup
+process, so each process does its share."""
 
 from __future__ import annotations
 
@@ -13,22 +14,22 @@ from quorate.primitives.process_local import ProcessLocal
 
 PAUSE_S: Final = 15.0
 TIMEOUT_S: Final = 30.0
-"""For each call of a chore."""
+"""The timeout, in seconds, of each call that a cleanup task makes to the cluster."""
 
 logger: Final = logging.getLogger("quorate.chores")
 
 
 class Chore:
-    """Work that a thread repeats until its client is closed."""
+    """A background thread that runs a function periodically, until the function's client is closed."""
 
     def __init__(self, work: Callable[[], object], pause: float | None = None) -> None:
-        """``pause`` is in seconds; by default ``PAUSE_S``."""
+        """``pause`` is the time between runs in seconds; by default ``PAUSE_S``."""
         self._work: Final = work
         self._pause: Final = pause
         self._thread: Final[ProcessLocal[threading.Thread]] = ProcessLocal()
 
     def start(self) -> None:
-        """Starts the thread, unless this process has it."""
+        """Starts the thread, unless it already runs in this process."""
         if self._thread.get() is None:
             thread = threading.Thread(target=self._repeat, name="quorate chore", daemon=True)
             if self._thread.setdefault(thread) is thread:

@@ -1,8 +1,8 @@
-"""The clients that a process shares among all connections, backends and stores that a tool opens, and
-the checks of the tools' settings.
+"""Shares Quorate clients among all the connections, backends and stores that integrated libraries ("tools",
+such as Celery and Django) open in a process, and validates their settings.
 
 When another cluster takes the place of a client's own, as after ``quorate dev`` restarts with new data, that
-client is *replaced*: it is closed, and the tools go on with a new one. See :class:`Shared`.
+client is *replaced*: it is closed, and the tools continue with a new one. See :class:`Shared`.
 """
 
 from __future__ import annotations
@@ -36,26 +36,28 @@ CLIENT_OPTIONS: Final = (
     "tracing",
     "quota_reserve",
 )
-"""The settings of a tool that are arguments of ``quorate.blocking.connect``."""
+"""The settings of an integration that are passed on to ``quorate.blocking.connect``."""
 SECONDS_MAX: Final = TTL_MS_MAX // 1000 - 3600
 """The longest delay or time to live, with room for margins."""
 
 logger: Final = logging.getLogger("quorate.clients")
 
 _clients: Final[dict[object, Client]] = {}
-"""The first client by its URL and options, and each later one by the client that it replaces."""
+"""The shared clients. The first client is keyed by its URL and options, and each successor by the client that
+it replaces."""
 _replaced: Final[set[Client]] = set()
 _defaults: Final[dict[str, Any]] = {}
-"""Options of this process's clients, unless a tool's settings have them."""
+"""Default options of this process's clients. An integration's own settings override them."""
 
 
 def use_quota_reserve() -> None:
-    """Says that this process consumes tasks. Its tools go on with clients that may use a quota's reserve."""
+    """Declares that this process consumes tasks. From now on, its integrations use clients that may draw on a
+    quota's reserve."""
     _defaults["quota_reserve"] = True
 
 
 def check_options(place: str, options: Mapping[str, Any], own: Iterable[str] = ()) -> None:
-    """Raises ValueError for an option that is neither one of the client nor among ``own``."""
+    """Raises ValueError for an option that is neither in ``CLIENT_OPTIONS`` nor one of the extra names."""
     known = (*own, *CLIENT_OPTIONS)
     for name in options:
         if name not in known:
@@ -63,29 +65,31 @@ def check_options(place: str, options: Mapping[str, Any], own: Iterable[str] = (
 
 
 def check_seconds(place: str, seconds: object) -> float:
-    """Returns a length of time. Raises ValueError unless it is a finite number above 0."""
+    """Returns a duration in seconds as a float. Raises ValueError unless it is a finite number above 0."""
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
         raise ValueError(f"{place} is {seconds!r}; give a number of seconds above 0")
     return float(seconds)
 
 
 def time_to_live(seconds: float | None) -> float | None:
-    """Returns None, which means for ever, for a time that is longer than the cluster can count."""
+    """Returns ``seconds`` as a time to live, or None (no expiry) if it is None or longer than the cluster can
+    count."""
     return None if seconds is None or seconds > SECONDS_MAX else float(seconds)
 
 
 def is_cluster_url(url: object) -> bool:
-    """Whether a tool's setting names a Quorate cluster."""
+    """Whether a setting's value is the URL of a Quorate cluster."""
     return isinstance(url, str) and url.partition("://")[0] in SCHEMES
 
 
 def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
-    """Returns this process's client for a URL and the ``CLIENT_OPTIONS`` among ``settings``. It connects at
-    its first call, anew in a forked process, and stays open until the process exits or it is replaced.
-    Without a URL it takes ``QUORATE_URL``. Raises ValueError for an invalid URL or option."""
+    """Returns this process's client for a URL and the ``CLIENT_OPTIONS`` among ``settings``. The client
+    connects at its first call, reconnects in a forked process, and stays open until the process exits or it
+    is replaced. Without a URL it takes ``QUORATE_URL``. Raises ValueError for an invalid URL or option."""
     options = _defaults | {name: settings[name] for name in CLIENT_OPTIONS if name in settings}
     key: object = (url, *options.items())
-    # No lock, which a fork could copy while it is held: a client that loses the race has never connected.
+    # This takes no lock, since a fork could copy a held lock. A race is harmless: the losing client has never
+    # connected.
     while is_replaced(client := _clients.get(key) or _clients.setdefault(key, connect(url, **options))):
         key = client
     return client
@@ -104,8 +108,8 @@ def is_replaced(client: Client) -> bool:
 
 @contextmanager
 def until_replaced(client: Client) -> Iterator[None]:
-    """A block that ends without an error if a call fails because ``client`` is replaced. The caller then
-    repeats the block with the new client. That is safe: no call of the block has reached the new cluster."""
+    """Suppresses the block's error if a call failed because ``client`` was replaced. The caller then repeats
+    the block with the new client. That is safe: no call of the block has reached the new cluster."""
     try:
         yield
     except QuorateError:
@@ -114,7 +118,8 @@ def until_replaced(client: Client) -> Iterator[None]:
 
 
 class Shared(Generic[T]):
-    """The handles that a tool opens with a shared client. They are opened again when that is replaced."""
+    """The handles that an integration opens with a shared client. They are reopened when that client is
+    replaced."""
 
     def __init__(self, url: str | None, settings: Mapping[str, Any], opener: Callable[[Client], T]) -> None:
         """Raises the errors of :func:`shared_client` and of ``opener``."""
@@ -124,7 +129,7 @@ class Shared(Generic[T]):
         self._last = (client := self._find()), opener(client)
 
     def current(self) -> tuple[Client, T]:
-        """Returns the client that is not replaced, and its handles."""
+        """Returns the current client and its handles, reopening them if the client was replaced."""
         if is_replaced(self._last[0]) or self._defaults != _defaults:
             self._last = (client := self._find()), self._opener(client)
             self._defaults = dict(_defaults)
@@ -139,7 +144,8 @@ class Shared(Generic[T]):
 
 
 def await_end(call: Future[Any], seconds: float | None) -> None:
-    """Waits for a submitted call like for a plain one: interrupts and a heeded outage end the wait."""
+    """Waits for a submitted call as for a blocking call: an interrupt ends the wait, and so does an outage
+    inside ``Outage.heeded``."""
     reached(lambda left: bool(wait([call], left).done), seconds)
 
 
@@ -150,7 +156,7 @@ def call_each(
     arguments: Iterable[tuple[Any, ...]],
     **options: Any,
 ) -> list[T]:
-    """Calls a method with each tuple of arguments, ``window`` at a time. Calls that are under way together
+    """Calls a method with each tuple of arguments, ``window`` at a time. Calls that are in progress together
     share round trips and disk syncs. Returns the results in order, or raises the first error."""
     calls: deque[Future[T]] = deque()
     results = []

@@ -1,13 +1,13 @@
 """Lets the entries of a cache expire by the wall clock.
 
-The cluster's time stands still during an outage, so a time to live may end late. It still frees the space.
-But each entry also has a *deadline* on the wall clock, after which readers take it for missing. Older
+The cluster's clock stops during an outage, so a time to live may end late. It still frees the space.
+But each entry also has a *deadline* on the wall clock, after which readers treat it as missing. Older
 releases must read the same entries, so the deadline has two forms:
 
 - A *stamp* follows a pickle, where ``pickle.loads`` ignores it. It costs no round trip.
 - A *note* is another entry of the map. It serves integers, to which the cluster adds, and values in parts.
-  It holds only for the ``Entry.expires`` that it names. So an increment keeps it, and any other write voids
-  it.
+  It is valid only for the ``Entry.expires`` that it records. So an increment keeps it, and any other write
+  voids it.
 
 An entry with neither has only its time to live. It is from an older release, or its writer has died.
 """
@@ -26,15 +26,17 @@ from quorate.ops.integrations.parts import WHOLE_BYTES_MAX, LargeMap, is_referen
 from quorate.primitives.types.map.handle import Entry
 
 WINDOW: Final = 200
-"""Calls that are under way at a time."""
+"""The maximum number of calls to the cluster in progress at a time."""
 MARGIN_S: Final = 600.0
-"""A note lives this much longer than its entry, whose group may be down while the note's is not."""
+"""A deadline note (a separate map entry) outlives its cache entry by this many seconds, since the entry's
+Raft group may be down while the note's group is up."""
 _STAMP: Final = struct.Struct(">dc")
-"""The deadline, and which call wrote it. A pickle ends with a full stop, and a reference with a digit."""
+"""The layout of the suffix after a pickle: the deadline, and a letter for the call that wrote it (set or
+add). The letter is unambiguous: a pickle ends with a full stop, and a reference to parts with a digit."""
 _SET: Final = b"S"
 _ADDED: Final = b"A"
 _NO_NOTE: Final = (math.inf, None)
-"""A note has the deadline and ``Entry.expires``."""
+"""Stands in for a missing deadline note. A note is a pair of the deadline and ``Entry.expires``."""
 
 
 def _is_stamped(stored: Any) -> bool:
@@ -46,23 +48,26 @@ def _deadline(stored: Any, note: Any) -> float:
 
 
 def _note_key(key: str | bytes) -> bytes:
-    """Differs from all keys of the cache, which are texts or 32 bytes."""
+    """Returns the key of an entry's deadline note. It cannot collide with cache keys, which are strings or 32
+    bytes."""
     return b"until " + (hashlib.sha256(key.encode()).digest() if isinstance(key, str) else key)
 
 
 def stamped(value: Any, ttl: float | None, *, is_added: bool = False) -> Any:
-    """Returns what to store for a pickle or an integer. Call :func:`note` after it is stored."""
+    """Returns the value to store: a pickle with its deadline appended if that fits, otherwise the value
+    unchanged. Call :func:`note` after storing it."""
     if ttl is None or not isinstance(value, bytes) or len(value) + _STAMP.size > WHOLE_BYTES_MAX:
         return value
     return value + _STAMP.pack(time.time() + ttl, _ADDED if is_added else _SET)
 
 
 def note(large: LargeMap, written: Mapping[Any, Any], ttl: float | None, *, timeout: float) -> None:
-    """Notes the deadlines of those entries that have no stamp."""
+    """Stores the deadline in a separate map entry for each written value that has no deadline appended."""
     keys = [key for key, value in written.items() if not _is_stamped(value)]
     if ttl is None or not keys:
         return
-    # In this order: if another write comes in between, the note is void rather than wrong.
+    # Read the entries before their TTLs: if another write comes in between, the note is ignored rather than
+    # wrong.
     entries = call_each(large.client, WINDOW, large.map.entry, zip(keys), timeout=timeout)
     seconds = call_each(large.client, WINDOW, large.map.ttl, zip(keys), timeout=timeout)
     notes: dict[Any, Any] = {
@@ -84,18 +89,19 @@ def _is_overdue(entry: Entry[Any], note: Any) -> bool:
         return False
     if not _is_stamped(entry.value):
         return bool(note[1] == entry.expires)
-    # An older release's ``touch`` leaves the stamp as it is. A lock that it has renewed must stay taken.
+    # An older release's ``touch`` does not update the stamp. A lock taken with ``add`` and renewed that way
+    # must stay taken.
     return entry.value.endswith(_SET) or entry.revision == entry.created
 
 
 def alive(large: LargeMap, found: Mapping[Any, Any], *, timeout: float) -> dict[Any, Any]:
-    """Returns what was found in the map, without the entries that are past their deadlines."""
+    """Returns the values that were read from the map, without the entries that are past their deadlines."""
     notes, kept = _notes(large, found, timeout), {}
     for key, stored in found.items():
         own = notes.get(key, _NO_NOTE)
         if _deadline(stored, own) > time.time():
             kept[key] = stored
-        # The note or stamp may be void. Only the whole entry tells, which costs a round trip.
+        # The note or stamp may be outdated. Only the full entry shows that, which costs a round trip.
         elif (entry := large.map.entry(key, timeout=timeout)) is not None and not _is_overdue(entry, own):
             kept[key] = entry.value
     return kept

@@ -1,4 +1,4 @@
-"""Says how to install a tool that is missing."""
+"""Tells the user how to install the missing optional dependency of an integration."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from quorate.router.extras import how_to_add
 
 @contextmanager
 def needs(extra: str, *packages: str) -> Iterator[None]:
-    """For a block of imports: names the extra that installs the package of the same name, or ``packages``."""
+    """Wraps a block of imports. If the package named ``extra``, or one of ``packages``, is missing, re-raises
+    the error with instructions to install that extra."""
     try:
         yield
     except ModuleNotFoundError as error:

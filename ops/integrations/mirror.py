@@ -1,4 +1,4 @@
-"""A copy of a map for a scheduler's loop, which sleeps until the map changes."""
+"""A local copy of a map, for a scheduler whose loop sleeps until the map changes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from quorate.router.blocking.remote import Watch
 
 
 class Mirror:
-    """The entries of a map, for one thread at a time. They change only in :meth:`update`.
+    """A local copy of a map's entries, for use by one thread at a time. The copy changes only in
+    :meth:`update`.
 
     The client's thread calls ``wake`` when an update has something to do. The watch begins with the first
     update. Memory is bounded by the size of the map, even if no further update comes.
@@ -27,17 +28,18 @@ class Mirror:
         self._wake: Final = wake
         self._inbox: _Inbox | None = None
         self.entries: Final[dict[Any, Event]] = {}
-        """The last event of each key that has an entry, with its value and revision."""
+        """For each key in the map: its latest event, which has the value and the revision."""
         self.arrivals: Final[dict[Any, float]] = {}
-        """When each of these events arrived, by the wall clock."""
+        """For each key: the wall-clock time at which its latest event arrived."""
         self.began_at = 0.0
-        """When the watch was asked for."""
+        """The wall-clock time at which the watch was requested."""
         self.is_listed = False
-        """Whether ``entries`` has been complete at some time."""
+        """Whether the current watch's initial listing of the map has been applied to ``entries``."""
 
     def update(self) -> set[Any]:
         """Applies the changes that have arrived, and returns their keys. Does not wait for the cluster.
-        Raises the error that ended the watch, unless listing again cures it; the next call tries again."""
+        Raises the error that ended the watch, unless listing the map again fixes it; the next call then
+        starts a new watch."""
         if self._inbox is None:
             self._inbox, self.began_at = _Inbox(self.client, self.source, self._wake), time.time()
         inbox = self._inbox
@@ -72,7 +74,8 @@ class Mirror:
 
 
 class _Cleared(Exception):
-    """A partition was cleared. That is rare, so the mirror lists the map again."""
+    """Raised when a partition of the map was cleared. That is rare, so the mirror simply lists the map
+    again."""
 
 
 class _Inbox:
@@ -83,7 +86,8 @@ class _Inbox:
         self._wake: Final = wake
         self._lock: Final = threading.Lock()
         self._events: dict[Any, tuple[Event, float] | None] = {}
-        """None for a key that was removed."""
+        """By key: the latest event that is not yet taken and its arrival time, or None if the key was
+        removed."""
         self._known: Final[set[Any]] = set()
         """The keys that the mirror has."""
         self._is_listed = self._is_closed = False

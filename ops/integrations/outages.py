@@ -1,8 +1,9 @@
-"""Tells an outage from an election or a slow call, so that a web request fails before it is killed.
+"""Distinguishes an outage from an election or a slow call, so that a web request can fail before the web
+server kills it.
 
-Once a call has waited for a moment, the process asks the cluster one cheap question. The cluster is *down*
-while that question stays open for too long. Later calls then fail at once, so a tool's retries do not
-multiply the wait.
+Once a call has waited for a moment, the process sends the cluster one cheap probe. The cluster counts as
+*down* while that probe stays unanswered for too long. Later calls then fail at once, so a tool's retries do
+not multiply the wait.
 """
 
 from __future__ import annotations
@@ -39,7 +40,8 @@ CONNECT_S: Final = 4.0
 """The default of Celery's ``broker_connection_timeout``."""
 REFUSED: Final = 0.5
 SILENT: Final = 2.5
-"""After how many connection timeouts the cluster is down: if every node refuses, and otherwise."""
+"""The cluster counts as down after this many connection timeouts without an answer. ``REFUSED`` applies
+instead if every node refuses connections."""
 RETRY_SECONDS: Final = 0.5
 
 logger: Final = logging.getLogger("quorate.outages")
@@ -68,14 +70,14 @@ class Outage:
         return None if question is None or question.call.done() else question
 
     def ask(self) -> None:
-        """Begins to find out whether the cluster is down. Does not wait."""
+        """Sends a probe to find out whether the cluster is down, unless one is pending. Does not wait."""
         if self._open() is None:
-            with suppress(ClientClosed):  # Calls then fail by themselves.
+            with suppress(ClientClosed):  # Calls on a closed client fail anyway.
                 call = self._client.submit(self._client.exists, self._name)
                 self._question.put(_Question(call, time.monotonic()))
 
     def reason(self, connect_s: float | None) -> str:
-        """Why the cluster counts as down; empty if it does not."""
+        """Returns why the cluster counts as down, or an empty string if it does not."""
         if (question := self._open()) is None:
             return ""
         waited_s = time.monotonic() - question.asked_at
@@ -87,8 +89,9 @@ class Outage:
 
     @contextmanager
     def heeded(self, connect_s: float | None, error: type[ClusterDown] = ClusterDown) -> Iterator[None]:
-        """A block whose calls raise ``error`` while the cluster is down. A Celery task waits on instead: no
-        web server kills it, and a chain ends if its task cannot send the next one."""
+        """Makes the block's calls raise ``error`` while the cluster is down. Inside a Celery task they keep
+        waiting instead: no web server kills a task, and a chain would break if its task could not send the
+        next one."""
 
         def check(*, is_slow: bool = True) -> None:
             if is_slow:
@@ -122,8 +125,8 @@ def persist(
     *arguments: Any,
     **options: Any,
 ) -> None:
-    """Starts a call that does no harm twice, and repeats it after transient errors. Then calls ``then`` with
-    the result, or with None if the call cannot succeed."""
+    """Starts an idempotent call in the background, and retries it after transient errors. Then calls ``then``
+    with the result, or with None if the call cannot succeed."""
 
     def start() -> None:
         try:
@@ -135,7 +138,7 @@ def persist(
         error = call.exception()
         if error is None:
             then(call.result())
-        elif is_replaced(client):  # What the call was to change has gone with its cluster.
+        elif is_replaced(client):  # The call's target is gone with the old cluster.
             then(None)
         elif isinstance(error, TRANSIENT):
             logger.warning("%s() failed and is repeated: %s", method.__name__, error)
@@ -148,15 +151,16 @@ def persist(
 
 
 def call_later(seconds: float, function: Callable[[], object]) -> None:
-    """Calls ``function`` in a thread that does not keep the process alive."""
+    """Calls ``function`` after ``seconds``, in a daemon thread."""
     timer = threading.Timer(seconds, function)
     timer.daemon = True
     timer.start()
 
 
 def default_timeout(seconds: float) -> float:
-    """The timeout of a call for which the user has set none. A task outwaits any outage, as its worker does
-    with its result. If it gave up, Celery would acknowledge it, and drop its retry or the rest of its chain.
+    """Returns the timeout of a call for which the user has set none: ``seconds``, or infinity inside a Celery
+    task. A task waits out any outage, as its worker does when storing the result. If the task gave up, Celery
+    would acknowledge it, and drop its retry or the rest of its chain.
     """
     return math.inf if is_in_task() else seconds
 

@@ -1,4 +1,5 @@
-"""Stores values of up to 64 MiB in parts. Their *owner*, an entry or a message, has only a reference.
+"""Stores values of up to 64 MiB in parts. The value's *owner*, a map entry or a message, holds only a
+reference.
 
 The parts are in a sorted map:
 
@@ -6,12 +7,12 @@ The parts are in a sorted map:
 |---|---|
 | ``part/ID/N`` | the Nth part of the value, which begins with ``b`` for bytes or ``t`` for a text |
 | ``new/ID`` | a note with the owner, which may not be written yet |
-| ``used/ID`` | the same, afterwards |
+| ``used/ID`` | that note, renamed once the owner is written |
 | ``sweeping`` | put for a while by the program that looks for parts without an owner |
 
-A writer puts the parts under its session, so they go if it dies. Then it puts the note, gives the parts the
-owner's time to live, writes the owner, and renames the note. So a reference never precedes its parts. Parts
-never change, so a reader gets the whole value or none.
+A writer puts the parts under its session, so they are removed if it dies. Then it puts the note, gives the
+parts the owner's time to live, writes the owner, and renames the note. So a reference never precedes its
+parts. Parts never change, so a reader gets the whole value or none.
 
 A program that removes an owner removes its parts. If it dies in between, a sweep does it. A sweep also
 renames a note that has been new for too long. That fences its writer, whose call then fails.
@@ -37,30 +38,35 @@ from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.router.blocking.handles_generated import Client
 
 BYTES_MAX: Final = (64 << 20) + (64 << 10)
-"""64 MiB, and room for what a tool wraps them in."""
+"""The largest value: 64 MiB, plus room for the envelope that an integration wraps it in."""
 WHOLE_BYTES_MAX: Final = VALUE_BYTES_MAX - 16
-"""A text or bytes up to this size need no parts."""
+"""A string or bytes value up to this size is stored whole, not in parts."""
 PART_BYTES: Final = 512 << 10
 WINDOW: Final = 4
-"""Parts under way at a time. More would hold up the other calls of their group."""
+"""The maximum number of parts in transfer at a time. More would delay other calls to the same Raft group."""
 MARGIN_S: Final = 10.0
-"""Parts live this much longer than their owner, whose time begins later."""
+"""Parts live this many seconds longer than the entry or message that refers to them, whose time to live
+starts later."""
 NEW_S: Final = 60.0
-"""The time that a writer has from its note to its owner."""
+"""The seconds that a writer has, after storing a value's ``new/`` note, to write the entry or message that
+refers to the value. After that, a sweep may remove the parts."""
 _MARK: Final = b"N.parts "
-"""Begins a reference. It is also a pickle of None, so the caches of older releases see a miss."""
+"""The prefix of every reference to parts. It is also a pickle of None, so the caches of older releases see a
+miss."""
 
 Owner = dict[str, Any]
-"""``map`` and ``key``; or ``queue`` and, once it is known, ``task``, whose value has the field ``parts``."""
+"""Identifies the entry or message that refers to a large value. It has the keys ``map`` and ``key``, or
+``queue`` and (once known) ``task``. Such a task's value holds the reference in its field ``parts``."""
 
 
 def is_reference(value: object) -> TypeGuard[bytes]:
-    """Whether a stored value stands for one in parts."""
+    """Whether a stored value is a reference to a large value that is stored in parts."""
     return type(value) is bytes and value.startswith(_MARK)
 
 
 def is_large(value: object) -> bool:
-    """Whether it is a text or bytes that need parts."""
+    """Whether the value is a string or bytes that is too large to store whole, and must be split into
+    parts."""
     if isinstance(value, str) and 4 * len(value) > WHOLE_BYTES_MAX:
         value = value.encode()
     return isinstance(value, bytes) and len(value) > WHOLE_BYTES_MAX
@@ -80,7 +86,8 @@ def _longer(ttl: float | None) -> float | None:
 
 
 class Parts:
-    """The large values of one tool. Threads can share it. ``timeout`` is for each call to the cluster."""
+    """Stores one integration's large values in parts. Threads can share it. Each ``timeout`` argument applies
+    to every single call to the cluster."""
 
     def __init__(self, client: Client, name: str) -> None:
         self._client: Final = client
@@ -97,7 +104,7 @@ class Parts:
         return reference, zip(_keys(reference), (data[at : at + PART_BYTES] for at in starts), strict=True)
 
     def put_briefly(self, value: str | bytes, ttl: float, *, timeout: float | None) -> bytes:
-        """Stores a value that no owner keeps, and returns its reference."""
+        """Stores a value without an owner, so that it simply expires after ``ttl``. Returns its reference."""
         reference, parts = self._cut(value)
         call_each(self._client, WINDOW, self._map.put, parts, ttl=_longer(ttl), timeout=timeout)
         return reference
@@ -118,7 +125,7 @@ class Parts:
             if not self._set_ttl(_keys(reference), ttl, timeout):
                 raise Unavailable("the session was lost while a large value was stored; store it again")
         except Exception:
-            for key in (*_keys(reference), f"new/{_id(reference)}"):  # The session may live on.
+            for key in (*_keys(reference), f"new/{_id(reference)}"):  # The session may outlive this failure.
                 self._client.submit(self._map.remove, key)
             raise
         yield reference
@@ -133,7 +140,8 @@ class Parts:
         return all(call_each(self._client, WINDOW, self._map.set_ttl, arguments, timeout=timeout))
 
     def _rename(self, reference: bytes, owner: Owner, ttl: float | None, timeout: float | None) -> bool:
-        """Returns False if another program has renamed the note."""
+        """Renames the value's note from ``new/`` to ``used/``. Returns False if another process has already
+        done so."""
         id, note = _id(reference), {"owner": owner}
         steps = step(self._map.remove, f"new/{id}"), step(self._map.put, f"used/{id}", note, ttl=_longer(ttl))
         try:
@@ -152,12 +160,13 @@ class Parts:
         return data.decode() if parts[0].startswith(b"t") else data
 
     def renew(self, reference: object, ttl: float | None, *, timeout: float | None) -> None:
-        """Sets the time to live, if it is a reference."""
+        """Sets the time to live of a large value's parts. Does nothing if the argument is not a reference."""
         if is_reference(reference):
             self._set_ttl([f"used/{_id(reference)}", *_keys(reference)], ttl, timeout)
 
     def discard(self, reference: object, *, timeout: float | None) -> None:
-        """Removes the parts, if it is a reference. A new note stays for its writer."""
+        """Removes a large value's parts. Does nothing if the argument is not a reference. A ``new/`` note
+        stays, because its writer still has to rename it."""
         if is_reference(reference):
             call_each(self._client, WINDOW, self._map.remove, zip(_keys(reference)), timeout=timeout)
             self._map.remove(f"used/{_id(reference)}", timeout=timeout)
@@ -169,7 +178,8 @@ class Parts:
         return [(_MARK + str(key).partition("/")[2].encode(), note) for key, note in found]
 
     def _is_used(self, reference: bytes, owner: Owner, timeout: float | None) -> bool:
-        """Whether the owner has the reference. Adds the task to an owner that lacks it."""
+        """Whether the owning entry or message still holds the reference. If ``owner`` names a queue but no
+        task, adds the id of the task that was found."""
         if "map" in owner:
             entry = self._client.map(owner["map"]).entry(owner["key"], timeout=timeout)
             return entry is not None and entry.value == reference
@@ -183,17 +193,19 @@ class Parts:
         return False
 
     def discard_unused(self, is_suspect: Callable[[Owner], object], *, timeout: float | None) -> None:
-        """Removes the values whose owners are suspect and do not have them any more."""
+        """Checks the owners that ``is_suspect`` selects, and removes the parts of values that they no longer
+        refer to."""
         try:
             notes = self._notes("used", timeout)
-        except PermissionDenied:  # A user who stores no large values needs no right to their parts.
+        # A user who stores no large values needs no permission for the map of parts.
+        except PermissionDenied:
             return
         for reference, note in notes:
             if is_suspect(note["owner"]) and not self._is_used(reference, note["owner"], timeout):
                 self.discard(reference, timeout=timeout)
 
     def sweep(self) -> None:
-        """Removes all values without an owner, unless another program has just begun that."""
+        """Removes all values without an owner, unless another process has just started a sweep."""
         timeout, notes = chores.TIMEOUT_S, self._map
         if not any(notes.count(prefix=prefix, timeout=timeout) for prefix in ("new/", "used/")):
             return
@@ -212,7 +224,7 @@ def parts_of(client: Client, name: str) -> Parts:
 
 
 class LargeMap:
-    """A map whose texts and bytes may have 64 MiB. No value is None."""
+    """A map whose string and bytes values may be up to 64 MiB. None cannot be stored as a value."""
 
     def __init__(self, client: Client, name: str) -> None:
         self.client: Final = client
@@ -222,18 +234,20 @@ class LargeMap:
     def stored(
         self, key: Any, value: Any, ttl: float | None, *, timeout: float | None
     ) -> AbstractContextManager[Any]:
-        """Yields what the block may put under ``key``: the value, or a reference; see ``Parts.stored``."""
+        """Yields what the block should put under ``key``: the value itself, or a reference if it is large;
+        see ``Parts.stored``."""
         self.parts.sweeper.start()
         if not is_large(value):
             return nullcontext(value)
         return self.parts.stored(value, {"map": self.map.name, "key": key}, ttl, timeout=timeout)
 
     def whole(self, key: Any, found: Any, *, timeout: float | None) -> Any:
-        """Returns the value for what was found under ``key``; None if it is gone."""
+        """Returns the full value for ``found``, the raw value read under ``key``, which may be a reference to
+        parts. Returns None if the value is gone."""
         while is_reference(found):
             if (value := self.parts.read(found, timeout=timeout)) is not None:
                 return value
-            before, found = found, self.map.get(key, timeout=timeout)  # It may have been replaced.
+            before, found = found, self.map.get(key, timeout=timeout)  # The entry may have been replaced.
             if found == before:
                 return None
         return found
@@ -247,7 +261,8 @@ class LargeMap:
         return self.all_whole(self.map.get_many(keys, timeout=timeout), timeout=timeout)
 
     def all_whole(self, found: dict[Any, Any], *, timeout: float | None) -> dict[Any, Any]:
-        """Like :meth:`whole` for each key. Leaves out the values that are gone."""
+        """Returns the full value for each raw value in ``found``, reading the parts of those that are
+        references. Leaves out the values that are gone."""
         values = {key: self.whole(key, one, timeout=timeout) for key, one in found.items()}
         return {key: value for key, value in values.items() if value is not None}
 
@@ -258,7 +273,7 @@ class LargeMap:
         self.parts.discard(previous and previous.value, timeout=timeout)
 
     def remove(self, key: Any, *, timeout: float | None) -> bool:
-        """Removes an entry. Returns whether there was one."""
+        """Removes an entry. Returns whether it existed."""
         previous = self.map.pop(key, timeout=timeout)
         self.parts.discard(previous, timeout=timeout)
         return previous is not None
@@ -269,5 +284,6 @@ class LargeMap:
         return self.map.set_ttl(key, ttl, timeout=timeout)
 
     def discard_replaced(self, keys: Collection[Any] | None, *, timeout: float | None) -> None:
-        """Removes the parts of old values, after these keys were changed in the map itself; None: all."""
+        """Removes the parts of old values, after these keys were changed directly in the underlying map. None
+        means all keys."""
         self.parts.discard_unused(lambda owner: keys is None or owner["key"] in keys, timeout=timeout)

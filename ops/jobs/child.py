@@ -16,15 +16,15 @@ from quorate.ops.jobs.front import STOPS, Front, Order
 from quorate.ops.jobs.processes import descendants, end_with_parent, reap, stopping
 
 GRACE_S: Final = 5.0
-"""Time from TERM to KILL."""
+"""Seconds between SIGTERM and SIGKILL when the command is stopped."""
 
 
 class Child:
-    """A running command, a child of the holder.
+    """A running command. Its parent is the holder, the process that holds the lock or leadership.
 
-    With a controlling terminal it runs in the front's process group, so that Ctrl-C, Ctrl-Z, ``fg`` and
-    pagers work as usual. Otherwise it has its own group, and signals go to the whole group, so that the
-    children of a shell end, too.
+    With a controlling terminal it runs in the process group of the front (the process that the user started),
+    so that Ctrl-C, Ctrl-Z, ``fg`` and pagers work as usual. Otherwise it has its own group, and signals go to
+    the whole group, so that the children of a shell end, too.
     """
 
     def __init__(self, process: subprocess.Popen[bytes], front: Front) -> None:
@@ -35,7 +35,7 @@ class Child:
         self.code: int | None = None
         """The exit code after the command has ended by itself, or 128 plus the signal that killed it."""
         self.is_killed = False
-        """Whether a signal has killed it."""
+        """Whether a signal has killed the command."""
 
     @classmethod
     def start(cls, command: Sequence[str], environment: Mapping[str, str], front: Front) -> Child:
@@ -68,7 +68,7 @@ class Child:
 
         Then it stops the processes that the command left in its session: TERM, and KILL after ``grace_s``.
         When cancelled, it stops the command the same way. It returns when all of them have ended, and calls
-        ``tell_stuck`` about those that cannot be stopped.
+        ``tell_stuck`` with a description of any processes that cannot be stopped.
         """
         try:
             with trio.open_signal_receiver(signal.SIGCHLD) as ended:
@@ -82,7 +82,8 @@ class Child:
         return self.code
 
     def pass_on(self, order: Order) -> None:
-        """Sends a signal from the front to the command, unless the terminal has sent it to both."""
+        """Forwards a signal from the front process to the command, unless the terminal has already sent it to
+        both."""
         if self._front.has_terminal and order.by_terminal:
             if order.number in STOPS:
                 self._front.undo_stop(order.number)
@@ -98,8 +99,9 @@ class Child:
             notice(f"cannot pass on {name}: the command runs as another user, and keeps running")
 
     def _poll(self, *, follow_stops: bool = False) -> int | None:
-        """The command's exit code, or None while it runs. Also reaps its orphans. With ``follow_stops``, the
-        front stops and continues together with the command, because the shell watches the front."""
+        """Returns the command's exit code, or None while it runs. Also reaps its orphans. With
+        ``follow_stops``, stops and continues the front process together with the command, because that is the
+        process that the shell watches."""
         status = reap(os.WUNTRACED | os.WCONTINUED if follow_stops else 0).get(self._process.pid)
         if status is not None:
             if os.WIFCONTINUED(status):

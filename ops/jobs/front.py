@@ -50,21 +50,21 @@ STOPS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 _TO_GROUP: Final = (*STOPS, signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 """Signals that a terminal sends to its whole foreground group."""
 _IGNORED_BY_DEFAULT: Final = {signal.SIGCHLD, signal.SIGCONT, signal.SIGWINCH}
-"""POSIX lets a system discard these unless they have a handler, even while they are blocked."""
+"""Signals that POSIX lets a system discard unless they have a handler, even while they are blocked."""
 _TARGET: Final = Struct("i")
 
 
 class Order(NamedTuple):
-    """A signal that the front passes on."""
+    """A signal that the front process received and forwards to the holder process."""
 
     number: int
     by_terminal: bool
-    """Whether the terminal sent it to the whole process group, as for Ctrl-C."""
+    """Whether the terminal sent the signal to the whole process group, as for Ctrl-C."""
 
 
 @dataclass(frozen=True, slots=True)
 class Front:
-    """The front, as the holder sees it."""
+    """The holder process's view of the front process, which the user started and which forwards signals."""
 
     pid: int
     group: int
@@ -73,31 +73,34 @@ class Front:
     mask: set[int]
     """The signals that were blocked at the start of the program."""
     orders: int
-    """Descriptor of the pipe with the front's signals."""
+    """The file descriptor of the pipe through which the front process forwards its signals."""
     announced: mmap
     """Shared memory with the command's process id, or the negative id of its group; 0 before it starts."""
 
     def announce(self, target: int) -> None:
-        """Tells the front what to stop if the holder is killed. Only on Linux can it find that by itself."""
+        """Tells the front process which process or group to stop if the holder is killed. Only on Linux can
+        the front find that out by itself."""
         _TARGET.pack_into(self.announced, 0, target)
 
     async def follow(self) -> AsyncIterator[Order]:
-        """The signals from the front, until the front ends."""
+        """Yields the signals that the front process forwards, until it exits."""
         async with trio.lowlevel.FdStream(self.orders) as stream:
             async for chunk in stream:
                 for byte in chunk:
                     yield Order(byte % _TERMINAL_BIT, byte >= _TERMINAL_BIT)
 
     def stop(self) -> bool:
-        """Stops the front, so that the shell shows its prompt. False if no shell could continue it."""
+        """Stops the front process, so that the shell shows its prompt. Returns False, without stopping it, if
+        no shell could continue it."""
         if not has_job_control(self.pid):
             return False
         os.kill(self.pid, signal.SIGSTOP)
         return True
 
     def undo_stop(self, number: int) -> None:
-        """Continues the process group after the terminal stopped it with ``number``, if no shell can do that.
-        The kernel ignores such signals in a group without a shell, but the holder is in another group."""
+        """Continues the process group after the terminal stopped it with the signal ``number``, if no shell
+        can do that. The kernel ignores stop signals in an orphaned process group, but this group is not
+        orphaned, because the holder is in another group."""
         if has_job_control(self.pid):
             return
         if number != signal.SIGTSTP:  # A process tried to use a terminal that is gone.
@@ -163,15 +166,15 @@ def _become_holder(hold: Callable[[Front], int], front: Front) -> NoReturn:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})
         code = hold(front)
         sys.stdout.flush()
-    except BaseException as error:  # Nothing above would report it to the user.
+    except BaseException as error:  # No caller would report the error: this forked process exits below.
         code = report(error)
     finally:
         os._exit(code)
 
 
 def _pass_on(holder: int, waited: set[signal.Signals], orders: int) -> int:
-    """Passes signals on until the holder ends. Returns its exit code, or the negative number of the signal
-    that killed it. If Ctrl-C ended the command, SIGINT ends this process, too."""
+    """Forwards signals to the holder process until it exits. Returns its exit code, or the negative number of
+    the signal that killed it. If Ctrl-C ended the command, SIGINT ends this process, too."""
     interrupted = False
     while True:
         number, by_terminal = _next_signal(waited)
@@ -189,7 +192,8 @@ def _pass_on(holder: int, waited: set[signal.Signals], orders: int) -> int:
 
 
 def _end_by_interrupt() -> None:
-    """Ends this process by SIGINT: otherwise a shell would not end a loop around it."""
+    """Kills this process with SIGINT. After a normal exit, a shell would continue a loop that runs this
+    command."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     os.kill(os.getpid(), signal.SIGINT)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})

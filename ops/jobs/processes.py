@@ -20,7 +20,8 @@ _SET_CHILD_SUBREAPER: Final = 36
 _PAUSE_S: Final = 0.01
 _PAUSE_MAX_S: Final = 0.25
 _KILLED_S: Final = 1.0
-"""A process that still exists this long after KILL cannot be stopped: it waits for a disk or a network."""
+"""A process that still exists this many seconds after SIGKILL counts as unstoppable: it is blocked on disk or
+network I/O."""
 
 _libc: Final = ctypes.CDLL(None) if sys.platform == "linux" else None
 
@@ -49,8 +50,8 @@ def reap(flags: int = 0) -> dict[int, int]:
 
 
 def descendants(session: int, known: set[int]) -> set[int]:
-    """The running descendants of this process in ``session``. Daemons are not among them: they have their own
-    session.
+    """Returns the pids of this process's running descendants in ``session``. Daemons are not among them: they
+    have their own session.
 
     Only Linux lets a process adopt orphans. Elsewhere the search begins at ``known``: process ids, and
     negative ids of process groups. It adds its results to ``known``, to find them again as orphans.
@@ -69,7 +70,7 @@ def _from_ps(session: int, known: set[int]) -> set[int]:
     links: dict[int, set[int]] = {}
     for line in subprocess.check_output(["/bin/ps", "-A", "-o", "pid,ppid,pgid,stat"]).splitlines()[1:]:
         pid, parent, group, state = line.split()
-        with suppress(ProcessLookupError, PermissionError):  # It has ended, or is in another session.
+        with suppress(ProcessLookupError, PermissionError):  # Exited, or in another session.
             if not state.startswith(b"Z") and os.getsid(int(pid)) == session:
                 links[int(pid)] = {int(parent), -int(group)}
     while added := {pid for pid in links.keys() - known if links[pid] & known}:
@@ -162,7 +163,7 @@ def stopping(find: Callable[[], set[int]], grace_s: float, report: Callable[[str
 
 
 def _send(targets: set[int], *numbers: signal.Signals) -> dict[int, str]:
-    """Sends signals to ``targets``. Returns those that refused, with the reason."""
+    """Sends signals to ``targets``. Returns the reason for each target that could not be signalled."""
     refused: dict[int, str] = {}
     for target in targets:
         try:

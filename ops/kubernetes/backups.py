@@ -1,4 +1,4 @@
-"""Runs a Kubernetes job for each ``Backup`` resource, which saves the backup."""
+"""Reconciles ``Backup`` resources: runs a Kubernetes job for each, which saves the backup."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ from quorate.ops.kubernetes.schedules import has_missed_a_day
 
 
 async def look_at_backup(api: Api, clusters: Clusters, resource: Object) -> Outcome:
-    """Creates the claim and the job, and reports how the job is doing. May be repeated at any time."""
+    """Creates the volume claim and the job of a ``Backup``, and returns the job's state. Idempotent."""
     if resource["metadata"].get("deletionTimestamp"):
-        return Outcome([Condition("Saved", False, "Deleted")])  # The job goes, and the backups stay.
+        # Kubernetes deletes the job; the saved backups stay.
+        return Outcome([Condition("Saved", False, "Deleted")])
     name, namespace = resource["spec"]["cluster"], resource["metadata"]["namespace"]
     cluster = await api.find(path_of(VERSION, "clusters", namespace, name))
     if cluster is None:
@@ -45,7 +46,7 @@ async def look_at_backup(api: Api, clusters: Clusters, resource: Object) -> Outc
     elif found["metadata"].get("ownerReferences") and not is_adopted(found, resource):
         waiting = "Kubernetes is still deleting the job of an earlier Backup of this name"
         return Outcome([Condition("Saved", False, "Running", waiting)], {}, SOON_S)
-    else:  # A job's pod cannot change.
+    else:  # A job's pod template is immutable, so only adopt the job.
         found = await adopt(api, resource, found)
     outcome = await _outcome(api, found, claim["metadata"]["name"])
     if existing_claim is None or not belongs_to(existing_claim, resource):
@@ -58,7 +59,7 @@ async def _update_claim(api: Api, claim: Object, wanted: Object) -> list[Conditi
     """Protects and enlarges a claim that the controller has created. Returns a condition if Kubernetes
     refuses the size."""
     if labels_of(claim).get("app.kubernetes.io/name") != "quorate":
-        return []  # An administrator has prepared it.
+        return []  # An administrator created this claim.
     if changes := protection(claim):
         claim = await change(api, claim, changes)
     if requested_bytes(wanted) > requested_bytes(claim):
@@ -76,7 +77,7 @@ async def _update_claim(api: Api, claim: Object, wanted: Object) -> list[Conditi
 
 
 async def _outcome(api: Api, found: Object, claim_name: str) -> Outcome:
-    """How a Job or CronJob is doing."""
+    """Returns the ``Backup`` status that follows from the state of its Job or CronJob."""
     status = found.get("status") or {}
     fields = {"claimName": claim_name}
     if found["kind"] == "CronJob":
@@ -88,7 +89,8 @@ async def _outcome(api: Api, found: Object, claim_name: str) -> Outcome:
         message = ended["Failed"].get("message") or ""
         return Outcome([Condition("Saved", False, "Failed", message)], fields, LOOK_S)
     if status.get("succeeded") or "Complete" in ended:
-        # Kubernetes counts the pod first, and notes the time once it has cleaned up.
+        # Kubernetes counts the succeeded pod first, and sets the completion time only after it has cleaned
+        # up.
         at = status.get("completionTime") or ended.get("Complete", {}).get("lastTransitionTime")
         saved = [Condition("Saved", True, "Complete")]
         return Outcome(saved, {**fields, "lastSavedTime": at}) if at else Outcome(saved, fields, SOON_S)
@@ -96,7 +98,8 @@ async def _outcome(api: Api, found: Object, claim_name: str) -> Outcome:
 
 
 async def _scheduled_condition(api: Api, cron_job: Object) -> Condition:
-    """``Saved`` holds if the latest job that ended has succeeded, and further jobs start."""
+    """Returns the ``Saved`` condition of a scheduled backup. It is true if the latest finished job succeeded
+    and new jobs still start on schedule."""
     metadata, spec, status = cron_job["metadata"], cron_job["spec"], cron_job.get("status") or {}
     # Kubernetes writes all times in UTC and in one format, so they compare as text.
     saved, scheduled = status.get("lastSuccessfulTime") or "", status.get("lastScheduleTime") or ""
@@ -117,7 +120,8 @@ async def _scheduled_condition(api: Api, cron_job: Object) -> Condition:
 
 async def _latest_failure(api: Api, cron_job: Object, since: str) -> str:
     """Describes the latest failed job that was created since a time; empty if there is none."""
-    # The application's jobs might not fit in memory. Kubernetes gives a job the labels of its pod.
+    # Filter by label, since all the jobs of the namespace might not fit in memory. Kubernetes gives a job the
+    # labels of its pod.
     path = path_of("batch/v1", "jobs", cron_job["metadata"]["namespace"])
     listed = await api.request("GET", f"{path}?labelSelector={CLIENT_LABEL}=true")
     jobs = [job for job in listed.get("items") or () if is_adopted(job, cron_job)]

@@ -1,6 +1,6 @@
 """Protects volume claims from pruning, and compares their sizes.
 
-Claims have no owner, so that they outlive their cluster. Argo CD takes an object without an owner for its own
+Claims have no owner, so that they outlive their cluster. Argo CD treats an object without an owner as its own
 if its instance label has the application's name, and deletes it because it is not in Git.
 """
 
@@ -25,7 +25,8 @@ _UNITS: Final = {
 
 
 def protection(claim: Object) -> Object:
-    """The change that adds :data:`NEVER_PRUNED` to a claim's options; empty if it has them all."""
+    """Returns the patch that adds :data:`NEVER_PRUNED` to a claim's annotations, or an empty dict if the
+    claim already has all of them."""
     present, changed = claim["metadata"].get("annotations") or {}, {}
     for key, wanted in NEVER_PRUNED.items():
         options = present[key].split(",") if present.get(key) else []
@@ -35,7 +36,8 @@ def protection(claim: Object) -> Object:
 
 
 def requested_bytes(claim: Object) -> Decimal:
-    """The size that a claim asks for. Kubernetes rewrites sizes, such as 1.5Gi to 1536Mi."""
+    """Returns the size that a claim requests, in bytes. Sizes cannot be compared as text, since Kubernetes
+    rewrites them, such as 1.5Gi to 1536Mi."""
     size = str(claim["spec"]["resources"]["requests"]["storage"])
     number = re.sub(r"[A-Za-z]+$", "", size)
     return Decimal(number) * _UNITS[size.removeprefix(number)]

@@ -17,13 +17,14 @@ from quorate.router.wire.answers import Cluster
 from quorate.shards.replica.system.hosts import host_of_node
 
 ANSWER_S: Final = 15.0
-"""For a node to answer."""
+"""Seconds to wait for a node to answer."""
 PAUSE_S: Final = 1.0
 
 
 @asynccontextmanager
 async def reached(addresses: Sequence[str], tls: Tls | None) -> AsyncIterator[Client]:
-    """A client that has reached a node. Raises Failure if none answers, or ``tls`` cannot be used."""
+    """Yields a client that is connected to a node. Raises Failure if no node answers, or ``tls`` cannot be
+    used."""
     with reported_as(Failure, CertificateError):
         credentials = None if tls is None else Credentials(tls)
     async with attach(addresses, credentials=credentials) as client:
@@ -40,8 +41,8 @@ async def reached(addresses: Sequence[str], tls: Tls | None) -> AsyncIterator[Cl
 async def insist(
     addresses: Sequence[str], tls: Tls | None, what: str, step: Callable[[Client], Awaitable[bool]]
 ) -> None:
-    """Repeats ``step`` until it returns true. Prints each error that differs from the one before, after
-    ``what``."""
+    """Repeats ``step`` until it returns true, reconnecting after errors. Prints each error that differs from
+    the previous one, with the given prefix."""
     reported = ""
     while True:
         try:
@@ -58,11 +59,13 @@ async def insist(
 
 
 async def remove_member(client: Client, name: str) -> bool:
-    """Asks the cluster to remove a pod's nodes, unless it does so already. Returns whether all are gone; call
-    this again until they are. Raises Failure if the cluster refuses, for example while another node is down.
+    """Asks the cluster to remove a pod's nodes, unless their removal is already in progress. Returns whether
+    all are gone; call this again until they are. Raises Failure if the cluster refuses, for example while
+    another node is down.
     """
     cluster: Cluster = await administer(client, "cluster")
     found = {node["name"]: node for node in cluster["nodes"] if host_of_node(node["name"]) == name}
     if name in found and found[name]["state"] != "leaving":
-        await administer(client, "member-remove", found[name]["node"], False)  # The others leave with it.
+        # The pod's other nodes leave with it.
+        await administer(client, "member-remove", found[name]["node"], False)
     return not found

@@ -1,4 +1,4 @@
-"""Brings a cluster to what its ``Cluster`` resource says."""
+"""Reconciles ``Cluster`` resources: brings each cluster to the state that its resource specifies."""
 
 from __future__ import annotations
 
@@ -35,13 +35,14 @@ from quorate.router.wire.status import Database
 
 
 class Clusters:
-    """Looks after ``Cluster`` resources."""
+    """Reconciles ``Cluster`` resources."""
 
     def __init__(
         self, api: Api, home: str, image: str, tls: Tls, addresses: Callable[[Object], Sequence[str]]
     ) -> None:
-        """``home``: the controller's own namespace. ``image``: for clusters that name none. ``tls``: the
-        controller's certificate, for clusters with TLS. ``addresses``: where clients reach a cluster."""
+        """``home``: the controller's own namespace. ``image``: the default container image. ``tls``: the
+        controller's certificate, for clusters with TLS. ``addresses``: returns a cluster's client
+        addresses."""
         self._api: Final = api
         self._home: Final = home
         self._image: Final = image
@@ -50,16 +51,17 @@ class Clusters:
         self.removals: Final = Removals(api, self.reached)
 
     def objects(self, cluster: Object) -> ClusterObjects:
-        """Makes the cluster's objects in Kubernetes."""
+        """Returns a builder of the cluster's Kubernetes objects."""
         return ClusterObjects(cluster, self._image, self._home)
 
     def reached(self, cluster: Object) -> AbstractAsyncContextManager[Client]:
-        """A client of the cluster; see :func:`reached`."""
+        """Returns a context manager that yields a client connected to the cluster; see :func:`reached`."""
         secured = (cluster["spec"].get("tls") or {}).get("secretName")
         return reached(self._addresses(cluster), self._tls if secured else None)
 
     async def look(self, cluster: Object) -> Outcome:
-        """Takes the next step. May be repeated at any time."""
+        """Takes the next step toward the state that the resource specifies, and returns its status.
+        Idempotent."""
         if cluster["metadata"].get("deletionTimestamp"):
             return Outcome([Condition("Ready", False, "Deleted")])  # Kubernetes deletes what it owns.
         metadata = cluster["metadata"]
@@ -68,7 +70,7 @@ class Clusters:
         if reason := await orphaned(self._api, cluster, found) or misfit(cluster["spec"]):
             return Outcome([Condition("Ready", False, "Refused", reason)])
         for wanted in self.objects(cluster).all(replicas_of(cluster["spec"])):
-            await find_own(self._api, cluster, path_to(wanted))  # One conflict prevents all writes.
+            await find_own(self._api, cluster, path_to(wanted))  # Check all owners before any write.
         if cluster["spec"].get("database"):
             outcome, answers = await self._on_database(cluster, found)
         else:
@@ -83,8 +85,8 @@ class Clusters:
         return Outcome([*outcome.conditions, deleting], outcome.fields, SOON_S)
 
     async def _cannot_bootstrap(self, cluster: Object) -> str:
-        """Why the first pods would exit, in the chart's words; empty if they can bootstrap the cluster, or
-        need not."""
+        """Returns why the first pods would fail to bootstrap the cluster, worded as in the Helm chart.
+        Returns an empty string if they can bootstrap it, or do not need to."""
         spec, metadata = cluster["spec"], cluster["metadata"]
         copies, founders = (spec.get("settings") or {}).get("replicas", 1), founders_of(spec)
         if copies <= founders or spec.get("restore"):
@@ -99,8 +101,8 @@ class Clusters:
         )
 
     async def _on_volumes(self, cluster: Object, found: Object | None, previous: int) -> tuple[Outcome, bool]:
-        """The step for Raft nodes with the stateful set ``found``. Without one, ``previous`` is the size of
-        the cluster on the existing volumes, or 0. Also returns whether a node answers."""
+        """Reconciles a cluster of Raft nodes on volumes. If there is no stateful set yet, ``previous`` is the
+        size of the cluster on the existing volumes, or 0. Returns the outcome, and whether a node answers."""
         name, wanted = cluster["metadata"]["name"], replicas_of(cluster["spec"])
         # A cluster that begins with a backup has one node at first, and then grows.
         replicas, waits_for = previous or (1 if cluster["spec"].get("restore") else wanted), ""
@@ -114,7 +116,7 @@ class Clusters:
             if leftover:
                 async with self.reached(cluster) as client:
                     await remove_member(client, leftover)
-            if description:  # A pod that is still leaving counts.
+            if description:  # A pod that is still leaving counts toward the recorded size.
                 await record_size(self._api, cluster, max(replicas, seen.replicas, pods))
         await self._apply(cluster, replicas, is_founded=bool(previous))
         await protect_claims(self._api, cluster, replicas)
@@ -146,7 +148,8 @@ class Clusters:
         return [Condition("Restored", False, "ExistingVolumes", message)]
 
     async def _on_database(self, cluster: Object, found: Object | None) -> tuple[Outcome, bool]:
-        """The same for processes on a database. They hold no data, so their number changes at once."""
+        """Reconciles a cluster whose data is in a database. Its pods hold no data, so their number changes in
+        one step. Returns the outcome, and whether the active process answers."""
         name, wanted = cluster["metadata"]["name"], replicas_of(cluster["spec"])
         await self._apply(cluster, wanted)
         database, silence = (None, "no pod runs yet") if found is None else await self._active(cluster)
@@ -160,8 +163,9 @@ class Clusters:
         return Outcome([ready, scaling], fields, outcome.again_s if ready.holds else SOON_S), not silence
 
     async def _apply(self, cluster: Object, replicas: int, *, is_founded: bool = False) -> None:
-        """``is_founded``: tells the pods before they start that the cluster exists, so that one with an empty
-        volume joins it."""
+        """Applies all the cluster's Kubernetes objects. With ``is_founded``, also records before the pods
+        start that the cluster already exists, so that a pod with an empty volume joins it instead of
+        bootstrapping."""
         founding = "ConfigMap", f"{cluster['metadata']['name']}-founding"
         for wanted in self.objects(cluster).all(replicas):
             try:
@@ -169,13 +173,14 @@ class Clusters:
             except ApiError as error:
                 if EVICTION_POLICY not in str(error) or EVICTION_POLICY not in wanted.get("spec", ()):
                     raise
-                del wanted["spec"][EVICTION_POLICY]  # Kubernetes 1.25 does not know it.
+                del wanted["spec"][EVICTION_POLICY]  # Kubernetes 1.25 lacks this field.
                 applied = await apply_own(self._api, cluster, wanted)
             if is_founded and (wanted["kind"], wanted["metadata"]["name"]) == founding:
                 await change(self._api, applied, {"data": {FOUNDED: "true"}})
 
     async def _active(self, cluster: Object) -> tuple[Database | None, str]:
-        """The active process's view of its database; None if no process answers, and why."""
+        """Returns the active process's view of its database and an empty string, or None and the reason why
+        no process answers."""
         try:
             async with self.reached(cluster) as client:
                 with trio.move_on_after(ANSWER_S):
@@ -189,7 +194,8 @@ class Clusters:
         )
 
     async def _described(self, cluster: Object) -> tuple[Cluster | None, str]:
-        """The cluster's description of itself; None if no node answers, and why."""
+        """Returns the cluster's description of itself and an empty string, or None and the reason why no node
+        answers."""
         try:
             async with self.reached(cluster) as client:
                 return await administer(client, "cluster"), ""
@@ -199,7 +205,8 @@ class Clusters:
     def _outcome(
         self, cluster: Object, found: Object | None, replicas: int, waits_for: str, silence: str
     ) -> Outcome:
-        """``silence``: why no node answers; empty if one does."""
+        """Builds the ``Ready`` and ``Scaling`` conditions and the status fields. The last argument says why
+        no node answers, and is empty if a node does."""
         wanted = replicas_of(cluster["spec"])
         status = (found or {}).get("status") or {}
         ready = status.get("readyReplicas", 0)

@@ -1,4 +1,4 @@
-"""The controller: follows the resources of one or all namespaces, and looks after each in a task."""
+"""The controller: watches the resources of one or all namespaces, and reconciles each in its own task."""
 
 from __future__ import annotations
 
@@ -30,23 +30,23 @@ Look = Callable[[Object], Awaitable[Outcome]]
 RETRY_S: Final = 1.0
 RETRY_MAX_S: Final = 60.0
 LASTING_S: Final = 4.0
-"""A problem that outlives a pause of this length is reported in the resource's status."""
+"""A problem is reported in the resource's status once the retry backoff reaches this many seconds."""
 LEASE: Final = "quorate-controller"
 _OWNED: Final = (("apps/v1", "statefulsets"), ("batch/v1", "jobs"), ("batch/v1", "cronjobs"))
-"""Objects whose changes concern their owners."""
+"""The kinds of objects whose changes trigger a reconciliation of their owners."""
 _MAIN: Final = {"clusters": "Ready", "primitives": "Ready", "backups": "Saved"}
-"""The condition that says whether all is well with a resource."""
+"""For each kind of resource: the condition that reports its overall health."""
 _MANAGED: Final = "app.kubernetes.io/managed-by=quorate"
 
 
 def service(cluster: Object) -> list[str]:
-    """Where clients reach a cluster."""
+    """Returns the address of a cluster's client service, as a list."""
     metadata = cluster["metadata"]
     return [f"{metadata['name']}.{metadata['namespace']}.svc:7400"]
 
 
 class Controller:
-    """Looks after all resources of its namespace, or of all namespaces."""
+    """Reconciles all resources of its namespace, or of all namespaces."""
 
     def __init__(
         self,
@@ -58,8 +58,9 @@ class Controller:
         everywhere: bool = False,
         addresses: Callable[[Object], Sequence[str]] = service,
     ) -> None:
-        """``image``: for clusters that name none. ``tls``: the controller's certificate. ``everywhere``:
-        whether it looks after other namespaces, too. ``addresses``: where clients reach a cluster."""
+        """``image``: the default container image. ``tls``: the controller's certificate. ``everywhere``:
+        whether to reconcile resources in all namespaces. ``addresses``: returns a cluster's client
+        addresses."""
         self._api: Final = api
         self._scope: Final = "" if everywhere else namespace
         clusters = Clusters(api, namespace, image, tls, addresses)
@@ -75,7 +76,7 @@ class Controller:
         """Works until cancelled."""
         async with trio.open_nursery() as nursery:
             kept: dict[tuple[str, Key], trio.Event] = {}
-            """The event that wakes the task of each resource."""
+            """For each resource: the event that wakes its reconciliation task."""
             watched: dict[str, Watched] = {}
 
             def changed(plural: str, item: Object) -> None:
@@ -115,7 +116,7 @@ class Controller:
     async def _keep(
         self, plural: str, key: Key, watched: Watched, kept: dict[tuple[str, Key], trio.Event]
     ) -> None:
-        """Looks after one resource until it is gone: after each change, and from time to time."""
+        """Reconciles one resource until it is deleted: after each change, and periodically."""
         pauses, logged = Pauses(RETRY_S, RETRY_MAX_S), ""
         while key in watched.objects:
             kept[plural, key] = woken = trio.Event()
@@ -124,7 +125,7 @@ class Controller:
                 again_s = await self._look(plural, resource)
                 pauses.reset()
                 logged = ""
-            except Exception as error:  # Whatever is wrong with one resource, the others are looked after.
+            except Exception as error:  # An error in one resource must not stop the others.
                 reason = _reason(error)
                 is_conflict = isinstance(error, ApiError) and error.status == 409
                 if reason != logged and not is_conflict:
@@ -139,7 +140,8 @@ class Controller:
         del kept[plural, key]
 
     async def _look(self, plural: str, resource: Object) -> float:
-        """Takes the next step for a resource and reports it. Returns the time until the next look."""
+        """Reconciles a resource once and writes its status. Returns the seconds until the next
+        reconciliation."""
         try:
             outcome = await self._looks[plural](resource)
         except Conflict as error:
@@ -147,7 +149,7 @@ class Controller:
         except ApiError as error:
             if error.status != 422:
                 raise
-            # The API server refuses what follows from the resource, so its author must know.
+            # The API server rejects an object derived from the resource, so tell the resource's author.
             outcome = Outcome([Condition(_MAIN[plural], False, "Invalid", str(error))])
         await self._report(plural, resource, outcome)
         return outcome.again_s
@@ -168,7 +170,7 @@ class Controller:
                 path = path_of(VERSION, plural, *key_of(resource))
                 await self._api.merge(f"{path}/status", {"status": status})
             except ApiError as error:
-                if error.status != 404:  # It has just been deleted.
+                if error.status != 404:  # 404 means that the resource was just deleted.
                     raise
 
 
@@ -184,7 +186,8 @@ def _reason(error: Exception) -> str:
 
 
 async def run(api: Api, namespace: str, controller: Controller) -> int:
-    """Runs the controller whenever it leads, until a signal. Returns the exit code."""
+    """Runs the controller whenever it holds the leader lease, until a signal arrives. Returns the exit
+    code."""
     lease = Lease(api, namespace, LEASE, f"{socket.gethostname()}/{os.getpid()}")
     ended: list[int] = []
     async with trio.open_nursery() as nursery:

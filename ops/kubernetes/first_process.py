@@ -17,7 +17,8 @@ from typing import Final
 from quorate.ops.cli.exits import notice
 
 HANGING_S: Final = 30
-"""How long a node may take to stop. One that leaves its cluster has done so before it gets the signal."""
+"""Seconds that a node may take to stop before it is killed. A node that leaves its cluster has already left
+by the time it gets the signal."""
 _STOPPING: Final = frozenset((signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT))
 
 
@@ -25,7 +26,7 @@ def continue_as_child() -> None:
     """In process 1, forks and returns only in the child. Call it before any thread starts."""
     if os.getpid() != 1:
         return
-    # Blocked before the fork, so that the parent misses none.
+    # Block these signals before the fork, so that the parent misses none of them.
     awaited = {*_STOPPING, signal.SIGCHLD, signal.SIGALRM}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
     if child := os.fork():

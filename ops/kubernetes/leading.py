@@ -1,4 +1,4 @@
-"""Lets one of several controllers work at a time, by a lease in Kubernetes."""
+"""Leader election among controllers, with a Kubernetes Lease, so that only one works at a time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ LEASE_S: Final = 15
 """After this time without a renewal, another controller takes over."""
 RENEW_S: Final = 3.0
 GIVE_UP_S: Final = 10.0
-"""A controller that could not renew its lease for this time stops its work, before another one begins."""
+"""A controller that could not renew its lease for this many seconds stops working, before another controller
+can take over."""
 
 
 class Lease:
@@ -29,8 +30,8 @@ class Lease:
         self._name: Final = name
         self._holder: Final = holder
         self._seen = ""
-        """The version of the lease that was seen last, and when it was new. Clocks may differ, so the time in
-        the lease does not count."""
+        """The last resource version of the lease that was seen; ``_seen_at`` is when it first appeared. The
+        timestamp in the lease is ignored, because clocks may differ."""
         self._seen_at = -float("inf")
 
     async def hold(self, work: Callable[[], Awaitable[None]]) -> None:
@@ -74,7 +75,7 @@ class Lease:
             holder = spec.get("holderIdentity")
             if holder and holder != self._holder and trio.current_time() < self._seen_at + LEASE_S:
                 return False
-            # The version makes this a conflict if another controller was faster.
+            # The resource version makes this write fail with a conflict if another controller was faster.
             changes = (spec.get("leaseTransitions") or 0) + (holder != self._holder)
             await self._api.request("PUT", self._path, {**found, "spec": self._spec(changes)})
             return True

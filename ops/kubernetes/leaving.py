@@ -1,4 +1,4 @@
-"""Before a pod stops: if Kubernetes does not want it any more, its node leaves the cluster first.
+"""The pod's preStop hook: if a scale-down removes the pod, its node leaves the cluster first.
 
 If the pod is wanted again meanwhile, it stops without waiting, and the pod that replaces it cancels the
 removal. That also works if the first pod was killed, or the cluster had no quorum when it stopped.
@@ -24,34 +24,35 @@ from quorate.shards.replica.system.hosts import host_of_node
 
 PAUSE_S: Final = 1.0
 API_S: Final = 30.0
-"""How long the API server may be silent or out of order. The pod then stops as for a restart."""
+"""Seconds for which to retry an API server that is unreachable or failing. After that, the pod stops as for a
+restart, and its node stays in the cluster."""
 FORBIDDEN_S: Final = 5.0
-"""How long the API server may refuse the question for lack of rights. A server that has just started does not
-know any rights yet."""
+"""Seconds for which to retry when the API server denies permission. An API server that has just started has
+not loaded any permissions yet."""
 STAYING_S: Final = 300.0
-"""How long a pod that has started tries to cancel its node's removal. A node that is removed after all joins
-again."""
+"""Seconds for which a newly started pod tries to cancel its node's removal. If the node is removed anyway, it
+joins again."""
 
 
 def leaves_for_good(stateful_set: Object | None, ordinal: int) -> bool:
-    """Whether the pod does not come back. A set that is deleted, or scaled to 0, keeps its nodes: their
-    volumes remain, and the cluster goes on when they return."""
+    """Whether a scale-down removes the pod with this ordinal permanently. A stateful set that is deleted, or
+    scaled to 0, keeps its nodes: their volumes remain, and the cluster continues when they return."""
     if stateful_set is None or stateful_set["metadata"].get("deletionTimestamp"):
         return False
     return 0 < int(stateful_set["spec"]["replicas"]) <= ordinal
 
 
 async def leave(api: Api, namespace: str, place: Place, client_port: int, tls: Tls | None) -> None:
-    """Returns at once if the pod comes back. Otherwise asks the cluster to remove the node, and returns when
-    the node's data has moved to others, or the pod comes back after all. Raises Failure if the API server
-    does not answer at first."""
+    """Removes this pod's node from the cluster if the pod is being scaled away; returns at once if it only
+    restarts. Waits until the node's data has moved to other nodes, or the set is scaled back up. Raises
+    Failure if the API server does not answer the first query."""
     path = path_of("apps/v1", "statefulsets", namespace, place.stateful_set)
     found = await _stateful_set(api, path)
     if not leaves_for_good(found, place.ordinal):
         return
     assert found is not None
     notice(f"{place.name} leaves the cluster before it stops; to keep it, scale back up")
-    # The lower ones stay. This node stops by itself once it has left.
+    # Ask the pods with lower ordinals, which stay. This node stops by itself once it has left.
     addresses = [f"{place.host(one)}:{client_port}" for one in range(int(found["spec"]["replicas"]))]
 
     async def until_wanted() -> None:
@@ -100,8 +101,8 @@ def waits_for(cluster: Cluster, name: str) -> str:
 
 
 async def stay(place: Place, client_port: int, tls: Tls | None) -> None:
-    """Cancels a removal that an earlier pod of this name has begun. A pod that starts is wanted. If it
-    becomes surplus meanwhile, :func:`leave` asks for the removal again."""
+    """Cancels a removal that an earlier pod of this name has begun, since a pod that starts is meant to be a
+    member. If the pod is scaled away meanwhile, :func:`leave` asks for the removal again."""
 
     async def step(client: Client) -> bool:
         cluster: Cluster = await administer(client, "cluster")
@@ -111,7 +112,7 @@ async def stay(place: Place, client_port: int, tls: Tls | None) -> None:
                 notice(f"{place.name} is wanted again, so its removal is cancelled")
         return True
 
-    # Name servers may still have this pod's previous address, so it also asks the lower ones.
+    # DNS may still have this pod's previous address, so also ask the pods with lower ordinals.
     addresses = [f"{place.host(one)}:{client_port}" for one in range(place.ordinal + 1)]
     with trio.move_on_after(STAYING_S):
         await insist(addresses, tls, f"cannot make sure yet that {place.name} stays in the cluster", step)
@@ -128,7 +129,7 @@ async def _stateful_set(api: Api, path: str) -> Object | None:
                 problem = str(error)
                 is_forbidden = isinstance(error, ApiError) and error.status in (401, 403)
                 if is_forbidden and trio.current_time() >= began + FORBIDDEN_S:
-                    # A release that is removed takes the pod's rights with it.
+                    # Uninstalling the Helm release also removes the pod's permissions.
                     notice(f"{what}: {problem}")
                     return None
             await trio.sleep(PAUSE_S)

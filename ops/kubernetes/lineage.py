@@ -1,4 +1,4 @@
-"""Tells which cluster a volume belongs to, so that the pods of a stateful set never serve two clusters.
+"""Determines which cluster a volume belongs to, so that the pods of a stateful set never serve two clusters.
 
 Claims outlive their release, and a later cluster of the same name mounts them. So the first pod that serves
 records its cluster in the config map ``NAME-founding``, and pods refuse the volumes of any other cluster.
@@ -16,15 +16,17 @@ from quorate.shards.runtime.peers.membership import decode_admission
 from quorate.shards.storage.store.small_file import read_small_file
 
 CLUSTER: Final = "cluster"
-"""The key of the cluster's id."""
+"""The config map key for the cluster's id."""
 FOUNDERS: Final = "founders"
-"""The key of a digest of the initial members' stores. Their files do not have the cluster's id."""
+"""The config map key for a digest of the initial members' store ids. It identifies the cluster for those
+members, whose files do not contain the cluster's id."""
 _REBUILT: Final = "none"
-"""A restored or recovered cluster has no initial members."""
+"""The value under ``FOUNDERS`` for a restored or recovered cluster, which has no initial members."""
 
 
 def read_lineage(data: Path) -> dict[str, str]:
-    """What a member's directory says about its cluster, under the keys of the config map."""
+    """Reads from a member's data directory which cluster it belongs to. The result has the same keys as the
+    config map."""
     if stored := read_small_file(data / "admission"):
         admission = decode_admission(bytes.fromhex(stored["admission"]))
         lineage = {CLUSTER: admission.cluster_id.hex()}
@@ -33,7 +35,7 @@ def read_lineage(data: Path) -> dict[str, str]:
     founding = read_small_file(data / "founding")
     if founding is None:
         return {}
-    if "cluster" in founding:  # Only `quorate recover` writes it.
+    if "cluster" in founding:  # Only `quorate recover` writes this field.
         return {CLUSTER: founding["cluster"], FOUNDERS: _REBUILT}
     return {FOUNDERS: hashlib.sha256("".join(sorted(founding["stores"].values())).encode()).hexdigest()}
 

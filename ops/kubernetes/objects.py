@@ -1,4 +1,5 @@
-"""The objects of a cluster in Kubernetes, as the chart in ``ops/deploy/helm/quorate`` makes them.
+"""Builds the Kubernetes objects of a cluster, matching those of the Helm chart in
+``ops/deploy/helm/quorate``.
 
 ``tests/unit/ops/test_deploy_helm.py`` compares the two.
 """
@@ -22,16 +23,18 @@ VERSION: Final = f"{GROUP}/v1alpha1"
 PORTS: Final = {"client": 7400, "peer": 7500, "admin": 7600, "health": 7700}
 TLS_FOLDER: Final = "/etc/quorate/tls"
 SCHEMA_ANNOTATION: Final = f"{GROUP}/database-schema"
-"""Records where the data of a cluster on a database is. A cluster with volumes does not have it."""
+"""The annotation that records the database schema of a cluster whose data is in a database. A cluster on
+volumes does not have it."""
 _DATABASE_FOLDER: Final = "/etc/quorate/database"
 _NAMES_CACHED_S: Final = 30
-"""How long the name servers of Kubernetes usually cache the addresses of a service."""
+"""Seconds for which Kubernetes DNS usually caches the addresses of a service."""
 EVICTION_POLICY: Final = "unhealthyPodEvictionPolicy"
-"""The field of a disruption budget that keeps pods which do not serve from blocking a drain for ever."""
+"""The PodDisruptionBudget field that keeps unhealthy pods from blocking a drain forever."""
 _BACKUP_S: Final = 43_200
-"""After this time a backup is given up. One that hangs would hold up all later ones."""
+"""A backup job is aborted after this many seconds, since a hung job would block all later backups."""
 _CLAIMS_MIN: Final = 16
-"""The nodes' role names at least this many claims, since `kubectl scale` does not update it."""
+"""The nodes' RBAC role grants access to at least this many claims by name, since `kubectl scale` does not
+update the role."""
 _PLURALS: Final = {
     "ConfigMap": "configmaps",
     "CronJob": "cronjobs",
@@ -51,13 +54,13 @@ _CLIENT: Final = {CLIENT_LABEL: "true"}
 
 
 def path_to(one: Object) -> str:
-    """The path of one of these objects in the API."""
+    """Returns the API path of a Kubernetes object, from its kind and metadata."""
     metadata = one["metadata"]
     return path_of(one["apiVersion"], _PLURALS[one["kind"]], metadata["namespace"], metadata["name"])
 
 
 def owned_by(owner: Object) -> list[Object]:
-    """The reference by which an object is deleted with its owner."""
+    """Returns the ``ownerReferences`` that make Kubernetes delete an object together with ``owner``."""
     return [
         {
             "apiVersion": owner["apiVersion"],
@@ -98,7 +101,7 @@ class ClusterObjects:
     """Makes the objects of a ``Cluster`` resource."""
 
     def __init__(self, cluster: Object, image: str, home: str = "") -> None:
-        """``image``: for clusters that name none. ``home``: the controller's namespace; by default the
+        """``image``: the default container image. ``home``: the controller's namespace; by default the
         cluster's."""
         self.name: Final[str] = cluster["metadata"]["name"]
         self.namespace: Final[str] = cluster["metadata"]["namespace"]
@@ -111,7 +114,7 @@ class ClusterObjects:
         self._ports: Final = [port for port in PORTS if port != "peer" or not self._database]
 
     def all(self, replicas: int) -> Iterator[Object]:
-        """All objects, with a stateful set of this size."""
+        """Yields all the cluster's objects, including a stateful set of ``replicas`` pods."""
         settings = self._settings()
         yield self._with_schema(settings)
         yield self._made("v1", "ServiceAccount", automountServiceAccountToken=False)
@@ -149,7 +152,7 @@ class ClusterObjects:
         return one
 
     def _settings(self) -> Object:
-        host = "[::]" if self._database else "0.0.0.0"  # `serve` takes the first for IPv4 and IPv6.
+        host = "[::]" if self._database else "0.0.0.0"  # `serve` listens on IPv4 and IPv6 for [::].
         lines = [f'{"listen" if port == "client" else port} = "{host}:{PORTS[port]}"' for port in self._ports]
         if self._secret:
             files = ("cert", "tls.crt"), ("key", "tls.key"), ("ca", "ca.crt")
@@ -201,8 +204,8 @@ class ClusterObjects:
             others.append({"name": f"admin-{number}", "port": port, "targetPort": port})
         pods = {"selector": selector(self.name)}
         headless = {**pods, "clusterIP": "None", "publishNotReadyAddresses": True}
-        # Any pod may take over, so clients need all addresses. These must outlast an outage of the
-        # database, during which no pod is ready.
+        # Any pod may become active, so clients need all addresses. The addresses must stay published during a
+        # database outage, when no pod is ready.
         yield self._made("v1", "Service", spec={**(headless if self._database else pods), "ports": [client]})
         nodes = self._made(
             "v1", "Service", f"{self.name}-nodes", spec={**headless, "ports": [client, *others]}
@@ -233,8 +236,8 @@ class ClusterObjects:
         )
 
     def _opened(self, *names: str) -> list[Object]:
-        """Ports of a network policy, for any number of processes: surplus ones need theirs while they
-        leave."""
+        """Returns the ports to open in a network policy. The ranges cover the maximum number of processes,
+        because a surplus process still needs its port while it leaves the cluster."""
         if self._database:
             return [{"port": one} for one in names if one in self._ports]
         return [{"port": PORTS[one], "endPort": PORTS[one] + PROCESSES_MAX - 1} for one in names]
@@ -253,7 +256,8 @@ class ClusterObjects:
         if self._database:
             volumes.append({"name": "data", "emptyDir": {}})
         if ca := self._database.get("ca"):
-            items = [{"key": ca.get("key", "ca.crt"), "path": "ca.crt"}]  # The secret may have the CA's key.
+            # Not the whole secret, which may hold the CA's key.
+            items = [{"key": ca.get("key", "ca.crt"), "path": "ca.crt"}]
             volumes.append({"name": "database", "secret": {"secretName": ca["secretName"], "items": items}})
         pod = {
             "serviceAccountName": self.name,
@@ -285,7 +289,8 @@ class ClusterObjects:
         )
 
     def _restores(self, replicas: int) -> bool:
-        """Whether the first node begins with a backup. Others could not mount its volume, and join later."""
+        """Whether the pod restores a backup at startup. Only a lone first node does: other nodes could not
+        mount the backup's volume, and join later."""
         return replicas == 1 and bool(self._spec.get("restore"))
 
     def _node(self, *, restores: bool) -> Object:
@@ -312,7 +317,7 @@ class ClusterObjects:
         return container
 
     def _process(self) -> Object:
-        """The container of a process on a database."""
+        """The container of a process whose data is in a database."""
         database = self._database
         flags = ("failover", "database-failover"), ("takeover", "takeover")
         url = {"secretKeyRef": {"name": database["secretName"], "key": database.get("key", "url")}}
@@ -323,13 +328,15 @@ class ClusterObjects:
                 "--data=/var/lib/quorate/cache",
                 "--name=$(POD)",
                 f"--advertise={self._host('$(POD)')}:{PORTS['client']}",
-                # Also the default: with an empty URL, `serve` would otherwise keep its data in the pod.
+                # Pass even the default schema: without this flag and with an empty URL, `serve` would keep
+                # its data in the pod.
                 f"--database-schema={schema_of(self._spec)}",
                 *(f"--{flag}={database[name]}" for name, flag in flags if name in database),
             ],
             [{"name": VARIABLE, "valueFrom": url}],
         )
-        # An update or a drain stops the next pod once this one is ready. Clients must find it by then.
+        # A rolling update or a drain stops the next pod once this one is ready. DNS caches must have this
+        # pod's address by then.
         container["readinessProbe"]["initialDelaySeconds"] = _NAMES_CACHED_S
         if database.get("ca"):
             container["env"] += [
@@ -384,7 +391,8 @@ class ClusterObjects:
         }
 
     def _environment(self, *first_hosts: str) -> list[Object]:
-        """Lets ``quorate`` in a container find the cluster, at these hosts or through its service."""
+        """Returns the environment variables with which ``quorate`` in a container finds the cluster: at these
+        hosts first, then through its service."""
         scheme = "quorates" if self._secret else "quorate"
         hosts = (*first_hosts, f"{self.name}.{self.namespace}.svc")
         url = f"{scheme}://" + ",".join(f"{host}:{PORTS['client']}" for host in hosts)
@@ -397,7 +405,8 @@ class ClusterObjects:
     # --- Backups --------------------------------------------------------------------------------------------
 
     def backup(self, backup: Object) -> Iterator[Object]:
-        """The objects of a ``Backup`` resource: a claim, which outlives it, and what saves into it."""
+        """Yields the objects of a ``Backup`` resource: a volume claim, which outlives the resource, and the
+        Job or CronJob that saves into it."""
         spec, name = backup["spec"], backup["metadata"]["name"]
         claim = self._made("v1", "PersistentVolumeClaim", f"{name}-backup", spec=_claim(spec))
         del claim["metadata"]["ownerReferences"]

@@ -1,4 +1,5 @@
-"""django-celery-beat's scheduler for any number of beats, of which one sends."""
+"""A django-celery-beat scheduler that can run in any number of beat processes, of which only one sends
+tasks."""
 
 from __future__ import annotations
 
@@ -24,14 +25,15 @@ logger: Final = get_logger("celery.beat.quorate")
 
 
 class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
-    """``celery beat -S quorate.celery:DatabaseScheduler``. It has the lock and the settings of ``Scheduler``.
+    """``celery beat -S quorate.celery:DatabaseScheduler``. It uses the same lock and settings as
+    ``Scheduler``.
 
-    The lock chooses the sender, but safety does not rest on it. The sender counts a run in Django's database,
-    unless the count there has changed, and sends only afterwards. So no run is sent twice.
+    The lock chooses the sender, but safety does not depend on it. The sender counts a run in Django's
+    database, unless the count there has changed, and sends only afterwards. So no run is sent twice.
 
-    A run is lost if its beat dies in between, or if the broker fails then. While the cluster is down, runs
-    stay due. As with django-celery-beat's own scheduler, saving a ``PeriodicTask`` that was read minutes
-    before its last run undoes that run, and so repeats it.
+    A run is lost if its beat dies between counting and sending it, or if the broker fails at that moment.
+    While the cluster is down, runs stay due. As with django-celery-beat's own scheduler, saving a
+    ``PeriodicTask`` that was read minutes before its last run undoes that run, and so repeats it.
     """
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
@@ -43,7 +45,7 @@ class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
         super().__init__(app, *args, **kwargs)
 
     def tick(self, *args: Any, **kwargs: Any) -> Any:
-        """Sends what is due, or waits a moment for the lock."""
+        """Sends the due entries if this beat holds the lock. Otherwise waits briefly for the lock."""
         if is_replaced(self._stored.client):
             self._stored, self._asking, self._grant = self._timetable.stored, None, None
         if self._grant is not None and not self._grant.lost:
@@ -64,17 +66,20 @@ class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
         return 0
 
     def _read_anew(self) -> None:
+        """Makes the base class reload the schedule from the database at the next tick."""
         self._initial_read, self._heap = True, None
 
     def is_due(self, entry: Any) -> Any:
-        """Counts a run that is due. It stays due while the cluster, the broker or the database is down."""
+        """Returns whether an entry is due, and if so first counts the run in the database. A run stays due
+        while the cluster, the broker or the database is down."""
         model = entry.model
         entry.last_run_at = model.last_run_at  # The entries before and after a run share their model.
         if not (state := super().is_due(entry))[0]:
             return state
         unchanged = self.Model.objects.filter(pk=model.pk, total_run_count=model.total_run_count)
         try:
-            self._stored.lock.holder(timeout=CALL_TIMEOUT_S)  # The cluster may be the broker, too.
+            # Probe the cluster, which may also be the broker.
+            self._stored.lock.holder(timeout=CALL_TIMEOUT_S)
             self._connect()
             if unchanged.update(last_run_at=entry._default_now(), total_run_count=model.total_run_count + 1):
                 return state
@@ -84,12 +89,13 @@ class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
         return schedstate(is_due=False, next=TICK_S)
 
     def reserve(self, entry: Any) -> Any:
-        """Returns the entry after its run."""
+        """Remembers that the entry was sent, and returns its successor, whose last run is updated."""
         self._sent[entry.model.pk] = entry.model
         return next(entry)
 
     def sync(self) -> None:
-        """Counts the latest runs again if a program has saved a row that it read before them."""
+        """Restores the count and time of the latest runs if an application has overwritten them by saving a
+        stale row."""
         try:
             for key, model in list(self._sent.items()):
                 behind = self.Model.objects.filter(pk=key, total_run_count__lt=model.total_run_count)
@@ -100,7 +106,7 @@ class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
         super().sync()
 
     def close(self) -> None:
-        """Hands over to the next beat."""
+        """Releases the lock, so that the next beat takes over."""
         super().close()
         grant, self._grant = self._grant, None
         if grant is not None:

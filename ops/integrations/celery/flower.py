@@ -13,7 +13,7 @@ from quorate.router.blocking.handles_generated import Client
 
 
 class Broker:
-    """Answers Flower's page ``/broker``, and ``/api/queues/length``.
+    """Supplies the data for Flower's ``/broker`` page and for ``/api/queues/length``.
 
     Flower lists the queues that workers consume, or the app's queues if it knows no worker. Its columns
     *Consumers* and *Idle since* stay empty.
@@ -24,7 +24,7 @@ class Broker:
         self._shared: Final = Shared(url, settings, lambda client: client)
 
     async def queues(self, names: Iterable[str]) -> list[dict[str, Any]]:
-        """Returns the numbers of messages of each queue, under RabbitMQ's names."""
+        """Returns each queue's message counts, under the field names that RabbitMQ uses."""
         return await asyncio.to_thread(self._shared.call, self._count, list(names))
 
     def _count(self, client: Client, names: list[str]) -> list[dict[str, Any]]:

@@ -31,13 +31,14 @@ def patch_kombu(transport: str) -> None:
 
 
 def _sanitized(url: Any, *args: Any, **kwargs: Any) -> Any:
-    """kombu before 5.7 cannot read a URL with several hosts, and so ``celery report`` fails."""
+    """Replaces kombu's ``sanitize_url``, and leaves Quorate URLs unchanged. kombu before 5.7 cannot parse a
+    URL with several hosts, which makes ``celery report`` fail."""
     return url if is_cluster_url(url) and "@" not in url else _sanitize_url(url, *args, **kwargs)
 
 
 def _parsed(url: Any) -> Any:
-    """When kombu 5.5 to 5.7 switches to the next of several URLs, it parses even one that its transport reads
-    itself."""
+    """Replaces kombu's ``parse_url``, and passes a Quorate URL through whole. On failover to the next of
+    several URLs, kombu 5.5 to 5.7 parses the URL even if its transport does its own parsing."""
     if is_cluster_url(url):
         return {"transport": url.partition(":")[0].lower(), "hostname": url}
     return urls.parse_url(url)

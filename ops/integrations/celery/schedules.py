@@ -1,4 +1,5 @@
-"""When beat's entries are due, by Celery's own schedules, and which runs an outage has skipped."""
+"""Computes when beat's entries are due, using Celery's own schedules, and which runs an outage has
+skipped."""
 
 from __future__ import annotations
 
@@ -13,35 +14,39 @@ from quorate.ops.integrations.celery.timetable import LastRun, MissedRun
 MAX_COUNTED: Final = 10_000
 _MINUTE: Final = timedelta(minutes=1)
 _SHIFT: Final = timedelta(hours=2)
-"""No zone changes its clocks by more."""
+"""The largest amount by which any time zone changes its clocks."""
 
 
 def utc(at: datetime) -> datetime:
-    """Celery takes a time without a zone for UTC."""
+    """Converts a time to UTC. Like Celery, this treats a time without a zone as UTC."""
     return at.replace(tzinfo=UTC) if at.tzinfo is None else at.astimezone(UTC)
 
 
 def _in_zone_of(entry: Any, at: datetime) -> datetime:
-    """Some versions of Celery match a crontab against the last run in the zone that this time has."""
+    """Converts a time to the entry's time zone. Some Celery versions evaluate a crontab in whatever zone the
+    last run's time has."""
     zone = entry.default_now().tzinfo
     return at.astimezone(UTC).replace(tzinfo=None) if zone is None else at.astimezone(zone)
 
 
 def changed(entry: Any, **fields: Any) -> Any:
-    """Returns a copy of an entry with other fields. ``copy`` would take the app from their schedule."""
+    """Returns a copy of an entry with some fields replaced. ``copy.copy`` would strip the app from the
+    schedule that both entries share."""
     return type(entry)(**dict(entry, **fields))
 
 
 def resumed(source: Any, last: LastRun) -> Any:
-    """Returns a copy of an entry that goes on after ``last``. An interval gets that time in UTC: before 5.7,
-    Celery would count it by the local clock, and pause for an hour when that is put back."""
+    """Returns a copy of an entry that continues after the run ``last``. For an interval schedule, the last
+    run's time is in UTC: Celery before 5.7 would measure by the local clock, and pause for an hour when the
+    clocks go back."""
     is_interval = type(source.schedule) is schedules.schedule and not source.schedule.relative
     at = utc(last.at) if is_interval else _in_zone_of(source, last.at)
     return changed(source, last_run_at=at, total_run_count=last.count)
 
 
 def skipped_runs(entry: Any, before: LastRun, last: LastRun) -> MissedRun | None:
-    """Returns the runs that were due between two runs, of an interval or a crontab that has not changed."""
+    """Returns the runs that were due between the runs ``before`` and ``last``. Returns None if there were
+    none, if the schedule has changed, or if it is neither an interval nor a crontab."""
     if before.schedule != last.schedule:
         return None
     if type(entry.schedule) is schedules.schedule and entry.schedule.seconds > 0:
@@ -58,7 +63,7 @@ def skipped_runs(entry: Any, before: LastRun, last: LastRun) -> MissedRun | None
 
 
 def _next_after(entry: Any, at: datetime) -> datetime:
-    """Returns when a beat that runs would send a crontab again after a run."""
+    """Returns when a running beat would next send a crontab entry after the given run."""
     table, last_run_at = copy(entry.schedule), _in_zone_of(entry, at)
     table.app, table.tz = entry.app, entry.schedule.tz
 
@@ -70,7 +75,7 @@ def _next_after(entry: Any, at: datetime) -> datetime:
     estimate = at + remaining(at)
     if _in_zone_of(entry, at - _SHIFT).utcoffset() == _in_zone_of(entry, estimate + _SHIFT).utcoffset():
         return estimate
-    # Celery's estimate may be off by the change of clocks. Beat asks again and again, and so does this.
+    # Celery's estimate may be off by a daylight saving change. So poll minute by minute, as beat would.
     now = max(at, estimate - _SHIFT).replace(second=0, microsecond=0) + _MINUTE
     while remaining(now) > timedelta() and now < estimate + _SHIFT:
         now += _MINUTE

@@ -1,4 +1,4 @@
-"""How both of beat's schedulers hand a run to the broker: at most once."""
+"""The base of both beat schedulers, which sends each run to the broker at most once."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from celery import beat
 from kombu.common import ignore_errors
 
 IDLE_S: Final = 30.0
-"""A connection to the broker that was idle for longer is replaced before a run is noted. It may be dead, and
-a message is not sent a second time."""
+"""A broker connection that was idle for more seconds than this is replaced before a run is recorded. The
+connection may be dead, and a failed send is never retried."""
 
 
 class SendsOnce(beat.Scheduler):
@@ -35,8 +35,8 @@ class SendsOnce(beat.Scheduler):
         return result
 
     def _connect(self) -> Any:
-        """Waits for the broker, and returns the producer. Call it before a run is noted, so that the run
-        stays due meanwhile."""
+        """Waits for the broker, and returns the producer. Call this before recording a run, so that the run
+        stays due while the broker is down."""
         if time.monotonic() - self._sent_at > IDLE_S:
             self._disconnect()
         return self.producer

@@ -1,4 +1,4 @@
-"""Calls that Celery lacks: send a task in a transaction, and list the tasks that wait for their time."""
+"""Calls that Celery lacks: send a task in a transaction, and list the tasks that wait for their ETA."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class WaitingTask:
     """A task with an ``eta`` or a ``countdown`` that is not due yet."""
 
     id: str
-    """The argument for ``app.control.revoke``."""
+    """The task id, which ``app.control.revoke`` takes."""
     name: str
     queue: str
     eta: datetime
@@ -38,7 +38,8 @@ def _broker(app: Any) -> tuple[Shared[Client], Options]:
 
 
 def waiting(app: Any, queue: str | None = None) -> list[WaitingTask]:
-    """Returns the tasks that wait for their time in a queue, or in all. It reads all their messages."""
+    """Returns the tasks that wait for their ETA in ``queue``, or in all queues. This reads every message of
+    those queues."""
     shared, options = _broker(app)
     return shared.call(_waiting, options, app, queue)
 

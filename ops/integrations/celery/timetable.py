@@ -4,7 +4,7 @@ The map ``NAME entries`` has the entries that programs put. The key space ``NAME
 
     sender            put by each beat that begins to send; its revision fences the beats before it
     last/ENTRY        the last run of an entry
-    sending/RUN       a run that is noted, and not yet known to be sent
+    sending/RUN       a run that is recorded, and not yet known to be sent
     missed/RUN        a run that may not have been sent
 """
 
@@ -29,14 +29,14 @@ LAST: Final = "last/"
 SENDING: Final = "sending/"
 MISSED: Final = "missed/"
 EVERY_MAX: Final = 5000 * 365 * 86_400
-"""Python's dates end with the year 9999."""
+"""The longest interval in seconds, 5,000 years. Python's dates end with the year 9999."""
 MAX_NAME_BYTES: Final = 1000
-"""The room that a key leaves for the name of an entry."""
+"""The longest name of an entry that fits in a key, in bytes."""
 
 
 @dataclass(frozen=True)
 class Periodic:
-    """An entry that a program has put; see :meth:`Timetable.put`."""
+    """A schedule entry that an application has added; see :meth:`Timetable.put`."""
 
     task: str
     every: float | None = None
@@ -76,12 +76,12 @@ class Periodic:
 
 @dataclass(frozen=True)
 class LastRun:
-    """How far beat has come with an entry."""
+    """Beat's record of the most recent run of an entry."""
 
     at: datetime
-    """When beat noted the last run. Before the first run: when beat first saw the entry."""
+    """When beat recorded the last run. Before the first run: when beat first saw the entry."""
     count: int
-    """How many runs beat has noted. Each message has its number in the header ``beat_run``."""
+    """How many runs beat has recorded. Each message carries its run's number in the header ``beat_run``."""
     schedule: str
     """The entry's schedule at that time, as Celery prints it."""
 
@@ -93,22 +93,22 @@ class MissedRun:
     entry: str
     task: str
     at: datetime
-    """When beat noted the run. For ``skipped``: when the first of the runs was due."""
+    """When beat recorded the run. For ``skipped``: when the first of the runs was due."""
     reason: Literal["interrupted", "failed", "skipped"]
     """``interrupted``: beat died or lost its lock while sending. ``failed``: sending raised an error. The
     broker may have the message in both cases. ``skipped``: the next run was due before a beat could send."""
     runs: int = 1
-    """How many runs in a row were skipped. Those of a crontab are counted up to 10,000."""
+    """How many consecutive runs were skipped. For a crontab, counting stops at 10,000."""
     number: int | None = None
     """The header ``beat_run`` of the message. None for ``skipped``."""
     task_id: str | None = None
-    """The id of the task, by which the result backend tells whether it ran. None for ``skipped``."""
+    """The id of the task; look it up in the result backend to learn whether it ran. None for ``skipped``."""
     error: str | None = None
     """The error, for ``failed``."""
 
 
 class Stored:
-    """Beat's lock and data in one cluster."""
+    """The handles of beat's lock and data in one cluster."""
 
     def __init__(self, client: Client, name: str) -> None:
         self.client: Final = client
@@ -138,7 +138,7 @@ class Timetable:
 
     @property
     def stored(self) -> Stored:
-        """The handles in the cluster that has the URL's addresses now.
+        """The handles of beat's lock and data, in the cluster that currently serves the URL's addresses.
 
         :meta private:
         """
@@ -151,7 +151,7 @@ class Timetable:
 
     @property
     def lock(self) -> Lock:
-        """The lock of the beat that sends."""
+        """The lock that the active (sending) beat holds."""
         return self.stored.lock
 
     @property
@@ -201,11 +201,12 @@ class Timetable:
             options=dict(options or {}),
         )
         entry.schedule(self._app)
-        value = as_builtins(asdict(entry))  # The map's own error would advise a type, which it cannot have.
+        # Convert here: the map's own error would suggest declaring a value type, which this map cannot have.
+        value = as_builtins(asdict(entry))
         self._shared.call(lambda stored: stored.entries.put(name, value, timeout=self._timeout))
 
     def remove(self, name: str) -> bool:
-        """Removes an entry that a program has put, and its last run. Returns whether there was one."""
+        """Removes an entry that a program has put, and its last run. Returns whether the entry existed."""
         if not self._shared.call(lambda stored: stored.entries.remove(name, timeout=self._timeout)):
             return False
         if name not in self._app.conf.beat_schedule:
@@ -213,8 +214,7 @@ class Timetable:
         return True
 
     def entries(self) -> dict[str, Periodic]:
-        """Returns the entries that programs have put. Leaves out values that are no entries, which beat
-        reports in its log."""
+        """Returns the entries that programs have put. Skips invalid values, which beat reports in its log."""
         found = self._shared.call(lambda stored: list(stored.entries.items(timeout=self._timeout)))
         return {str(name): periodic(value) for name, value in found if _is_entry(value)}
 
@@ -231,7 +231,7 @@ class Timetable:
         self._shared.call(lambda stored: stored.runs.remove_range(prefix=MISSED, timeout=self._timeout))
 
     def records(self, prefix: str) -> dict[str, dict[str, Any]]:
-        """Returns the values of the key space below a prefix, by the rest of their keys."""
+        """Returns the values stored under a key prefix, keyed by the rest of their keys."""
         found = self._shared.call(lambda stored: list(stored.runs.prefix(prefix, timeout=self._timeout)))
         return {str(key).removeprefix(prefix): cast("dict[str, Any]", value) for key, value in found}
 
@@ -243,7 +243,7 @@ def check_name(name: object) -> None:
 
 
 def periodic(value: Any) -> Periodic:
-    """Returns the entry for a value of the map. Raises ValueError if it has other fields."""
+    """Converts a stored map value to an entry. Raises ValueError if its fields are not those of an entry."""
     if not _is_entry(value):
         raise ValueError(f"{value!r} is not an entry; put it again with Scheduler.timetable(app).put")
     return Periodic(**value)

@@ -14,7 +14,7 @@ The modules in ``broker/``, from kombu's side to the cluster's:
 | ``worker`` | acknowledges a task before it begins |
 | ``channel`` | the AMQP methods |
 | ``connection`` | what the channels share; lost sessions, forks |
-| ``publishing``, ``delayed`` | sending; revoking the tasks that wait for their time |
+| ``publishing``, ``delayed`` | sending; revoking the tasks that wait for their ETA |
 | ``deliveries``, ``inbox`` | consumers, prefetch counts and delivery tags; waiting and waking |
 | ``shared_queues``, ``local_queues`` | the two kinds of queue |
 | ``topology`` | exchanges, bindings, and the removal of unused queues |
@@ -65,12 +65,13 @@ class Transport(base.Transport):
 
     Consumers remove unused queues every 15 seconds, including those of killed programs:
 
-    - A queue with ``auto_delete`` that had a consumer, such as a ``Broadcast``, goes a minute after its last
-      consumer. Exchanges skip it meanwhile.
-    - A queue with ``expires`` goes that long after the last program that declared it.
-    - A worker's own queue (``worker_direct``) goes five minutes after that program, if it is empty.
-    - A queue of ``rpc://`` results is durable while its program runs, and goes five minutes after that
-      program's session. In an outage, reading such a result raises OperationalError or ConnectionError.
+    - A queue with ``auto_delete`` that had a consumer, such as a ``Broadcast``, is removed a minute after its
+      last consumer stops. Exchanges skip it meanwhile.
+    - A queue with ``expires`` is removed that long after the last program that declared it exits.
+    - A worker's own queue (``worker_direct``) is removed five minutes after that worker exits, if it is
+      empty.
+    - A queue of ``rpc://`` results is durable while its program runs, and is removed five minutes after that
+      program's session ends. In an outage, reading such a result raises OperationalError or ConnectionError.
 
     An exchange's log for remote control and events stays, and keeps the last minute of messages.
     """
@@ -91,7 +92,7 @@ class Transport(base.Transport):
         self._url: Final = read_url(client)
         self._options: Final = read_options(client.transport_options)
         self._cluster: Final = Shared(self._url, client.transport_options, lambda cluster: cluster)
-        if _is_worker():  # A worker makes a transport before its pool and its steps.
+        if _is_worker():  # A worker creates a transport before it starts its pool and its bootsteps.
             from quorate.ops.integrations.celery.broker import worker  # kombu works without Celery.
 
             worker.prepare(DRIVER)
@@ -108,7 +109,8 @@ class Transport(base.Transport):
         return self._url
 
     def establish_connection(self) -> ConnectionState:
-        """Returns a connection once a node has answered. In a task it does not ask: the calls wait there."""
+        """Returns a connection once a node has answered. Inside a Celery task it skips that check, because
+        calls there wait through an outage."""
         try:
             return self._cluster.call(self._connect)
         except TRANSIENT as error:
@@ -122,8 +124,9 @@ class Transport(base.Transport):
         return ConnectionState(self.client, cluster, self._options, outage)
 
     def verify_connection(self, connection: ConnectionState) -> bool:
-        """Returns False after a connection error, in a forked process and for a replaced client: kombu then
-        opens another. That would have no consumers, so a connection with consumers first raises its error."""
+        """Returns False after a connection error, in a forked process and for a replaced client; kombu then
+        opens a new connection. The new connection would have no consumers, so a connection with consumers
+        stays valid until it has raised its error."""
         is_outdated = not connection.inbox.sources and is_replaced(connection.cluster)
         return not (connection.is_closed or connection.is_forked or is_outdated)
 
@@ -150,6 +153,6 @@ class Transport(base.Transport):
         connection.inbox.attach(loop)
 
     def unregister_from_event_loop(self, connection: ConnectionState, loop: Any) -> None:
-        """Ends :meth:`register_with_event_loop`."""
+        """Undoes :meth:`register_with_event_loop`."""
         with connection.inbox.changed:
             connection.inbox.detach()

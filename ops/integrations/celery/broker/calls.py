@@ -1,4 +1,4 @@
-"""The broker's calls to the cluster: how their errors reach kombu."""
+"""Translates errors of the broker's calls to the cluster into the exceptions that kombu expects."""
 
 from __future__ import annotations
 
@@ -17,28 +17,29 @@ logger: Final = logging.getLogger("quorate.celery.broker")
 
 
 class BrokerUnavailable(ConnectionError, OperationalError):
-    """The cluster did not serve a call, or the consumer lost its messages. kombu and Celery connect again. A
+    """The cluster did not serve a call, or the consumer lost its messages. kombu and Celery then reconnect. A
     publish that raises it may have taken effect."""
 
 
 class BrokerGone(OperationalError):
-    """The same for calls that kombu would repeat without a limit: commands, heartbeats and replies. A worker
-    connects again in its own loop, where it sees signals."""
+    """Raised instead of ``BrokerUnavailable`` for calls that kombu would otherwise retry without limit:
+    commands, heartbeats and replies. A worker then reconnects in its own loop, where it can handle
+    signals."""
 
 
 _loops: Final[ProcessLocal[set[int]]] = ProcessLocal()
-"""The threads that run a worker's event loop."""
+"""The ids of the threads that run a worker's event loop."""
 
 
 def note_event_loop() -> None:
-    """Says that the calling thread runs a worker's event loop."""
+    """Records that the calling thread runs a worker's event loop."""
     _loops.setdefault(set()).add(threading.get_ident())
 
 
 @contextmanager
 def connection_errors(is_final: Callable[[], bool] = lambda: False) -> Iterator[None]:
-    """Raises transient errors as connection errors. kombu would take a TimeoutError for an idle queue. If
-    ``is_final()``, it does not repeat the call."""
+    """Re-raises the block's transient errors as connection errors, because kombu would mistake a TimeoutError
+    for an idle queue. If ``is_final()`` is true, raises ``BrokerGone``, which kombu does not retry."""
     try:
         yield
     except (*TRANSIENT, BrokerUnavailable) as error:

@@ -23,12 +23,13 @@ from quorate.ops.integrations.celery.broker.topology import is_reply_queue
 T = TypeVar("T")
 
 AUTO_DELETE_SECONDS: Final = 60.0
-"""A shared queue with ``auto_delete`` outlives its consumers at least this long, so that they can connect
-again."""
+"""A shared queue with ``auto_delete`` outlives its consumers by at least this many seconds, so that they can
+reconnect."""
 DIRECT_SECONDS: Final = 300.0
-"""How long a worker's own queue stays while it is empty and unused."""
+"""Seconds after which an empty, unused ``worker_direct`` queue (one for each worker) is deleted."""
 _ARGUMENTS: Final = frozenset({"x-expires", "x-max-priority", "x-message-ttl", "x-queue-type"})
-"""Arguments that shared queues honor or do not need: every one is replicated and has priorities."""
+"""The queue arguments that shared queues honor or do not need: every shared queue is already replicated and
+supports priorities."""
 
 _REQUEUE: Final = methodcaller("requeue")
 _ids: Final = count(1)
@@ -47,7 +48,8 @@ def _seconds(arguments: Mapping[str, Any], name: str) -> float | None:
 
 
 def _calling(method: Callable[..., T]) -> Callable[..., T]:
-    """For the methods that call the cluster; see ``ConnectionState.calling``."""
+    """Decorates a method that calls the cluster, so that it raises connection errors during an outage; see
+    ``ConnectionState.calling``."""
 
     @wraps(method)
     def call(channel: Channel, /, *arguments: Any, **options: Any) -> T:
@@ -62,7 +64,7 @@ class Channel(StdChannel):
 
     def __init__(self, connection: ConnectionState) -> None:
         self.connection: ConnectionState | None = connection
-        """None once the channel is closed, which is how kombu tells."""
+        """None once the channel is closed. kombu checks this attribute to detect a closed channel."""
         self.channel_id: Final = next(_ids)
         self.deliveries: Final = Deliveries(
             self, connection.inbox, connection.read_parts, connection.move_to_end
@@ -142,7 +144,8 @@ class Channel(StdChannel):
                 connection.topology.require_queue(queue)
             elif auto_delete and not exclusive and is_reply_queue(queue):
                 connection.topology.declare_replies(queue, ttl, expires)
-            # Celery before 5.7 declares its queues for remote control and events in the second way.
+            # The second condition matches how Celery before 5.7 declares its queues for remote control and
+            # events.
             elif exclusive or (auto_delete and not durable and expires is not None):
                 length = _argument(arguments, "x-max-length")
                 connection.watch_session()
@@ -174,7 +177,7 @@ class Channel(StdChannel):
 
     @_calling
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
-        """Binds a queue to an exchange. The exchange without a name needs no bindings."""
+        """Binds a queue to an exchange. The default (unnamed) exchange needs no bindings."""
         if not exchange:
             return
         if (local := self._local(queue)) is not None:
@@ -191,13 +194,14 @@ class Channel(StdChannel):
 
     @_calling
     def get_bindings(self) -> list[dict[str, str]]:
-        """Returns the bindings of shared queues, as RabbitMQ's management does."""
+        """Returns the bindings of shared queues, in the format of RabbitMQ's management API."""
         names = ("source", "routing_key", "destination")
         return [dict(zip(names, binding, strict=True)) for binding in self._open.topology.bindings()]
 
     @_calling
     def queue_purge(self, queue: str, **_: Any) -> int:
-        """Removes the messages that no consumer has, also those with an ETA, and returns their number."""
+        """Removes the messages that no consumer holds, including those with an ETA, and returns their
+        number."""
         connection = self._open
         if (local := self._local(queue)) is not None:
             with connection.inbox.changed:
@@ -208,7 +212,8 @@ class Channel(StdChannel):
         return count or 0
 
     def _tidy(self, queue: str) -> None:
-        """Removes the parts and the notes of the messages that were removed from a queue."""
+        """Cleans up after messages that were removed from a queue: deletes the stored parts of large messages
+        and the index entries of delayed tasks."""
         connection = self._open
         name = connection.topology.name_of(queue)
         connection.parts.discard_unused(lambda owner: owner["queue"] == name, timeout=self._options.timeout)
@@ -263,14 +268,15 @@ class Channel(StdChannel):
         confirm_timeout: float | None = None,
         **_: Any,
     ) -> None:
-        """Returns when a majority of each queue's replicas has the message on disk."""
+        """Publishes a message, and returns when a majority of each queue's replicas has it on disk."""
         publisher, limit = self._open.publisher, confirm_timeout or timeout or self._options.timeout
         publisher.publish(message, exchange or "", routing_key or "", mandatory=mandatory, timeout=limit)
 
     # --- Receiving ------------------------------------------------------------------------------------
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, a_global: bool = False) -> None:
-        """Limits the unacknowledged messages of all consumers together, at once. 0 means no limit."""
+        """Limits the total number of unacknowledged messages of all the channel's consumers, with immediate
+        effect. 0 means no limit."""
         if type(prefetch_count) is not int or prefetch_count < 0:
             raise ValueError(f"the prefetch count is {prefetch_count!r}; set it to a whole number from 0")
         self._receiving.watch_session()
@@ -359,7 +365,8 @@ class Channel(StdChannel):
         connection.channels.remove(self)
 
     def close(self) -> None:
-        """Requeues the unacknowledged messages, and waits until the cluster knows how each one ended."""
+        """Closes the channel: requeues the unacknowledged messages, and waits until the cluster has confirmed
+        all acknowledgements and rejections."""
         connection = self.connection
         self.end()
         if connection is not None:

@@ -39,10 +39,11 @@ from quorate.primitives.process_local import ProcessLocal
 from quorate.router.blocking.handles_generated import Client
 
 CHECK_SECONDS: Final = 0.25
-"""How often a connection looks for lost messages and for an outage while its session is not connected."""
+"""Seconds between a connection's checks for lost messages and for an outage, while its session is not
+connected."""
 WAKE_SECONDS: Final = 5.0
-"""How often a connection with consumers looks for delayed messages that are late; sooner with a short
-``eta_lead``."""
+"""Seconds between a consuming connection's checks for overdue delayed messages. A short ``eta_lead`` shortens
+the interval."""
 
 _connections: Final[WeakSet[ConnectionState]] = WeakSet()
 _reply_readers: Final[WeakValueDictionary[str, ConnectionState]] = WeakValueDictionary()
@@ -50,18 +51,19 @@ _reply_readers: Final[WeakValueDictionary[str, ConnectionState]] = WeakValueDict
 
 
 class OpenChannel(Protocol):
-    """A channel, as its connection sees it."""
+    """The part of a channel's interface that its connection uses."""
 
     @property
     def deliveries(self) -> Deliveries:
-        """Its consumers and unacknowledged messages."""
+        """The channel's consumers and unacknowledged messages."""
 
     def end(self) -> None:
-        """Closes it without waiting for the cluster."""
+        """Closes the channel without waiting for the cluster."""
 
 
 class ConnectionState:
-    """It has no socket of its own: it uses the process's client."""
+    """The state that the channels of one kombu connection share. A connection has no socket of its own: it
+    uses the process's Quorate client."""
 
     def __init__(self, client: Any, cluster: Client, options: Options, outage: Outage) -> None:
         self.client: Final = client
@@ -89,14 +91,14 @@ class ConnectionState:
         self._session_state: str = LeaseState.CONNECTED
         self._outage: Final = outage
         self.is_of_worker = False
-        """Whether a worker's event loop receives through it."""
+        """Whether a worker's event loop receives messages through this connection."""
         self.is_closed = False
         _connections.add(self)
 
     @property
     def is_forked(self) -> bool:
-        """Whether the connection is a copy of the parent's. Its messages belong to the parent, and its lock
-        may be held for ever."""
+        """Whether the connection was inherited from the parent process by a fork. Its messages then belong to
+        the parent, and its lock may be held forever."""
         return self._process.is_inherited
 
     def require_own_process(self) -> None:
@@ -109,17 +111,17 @@ class ConnectionState:
 
     @contextmanager
     def calling(self, exchange: str = "") -> Iterator[None]:
-        """A block with calls to the cluster, for ``exchange``. It raises a connection error while that is
-        down."""
+        """Wraps a block that calls the cluster on behalf of ``exchange``. Raises a connection error while the
+        cluster is down."""
 
-        def is_final() -> bool:  # A client that was replaced fails only until kombu connects again.
+        def is_final() -> bool:  # A replaced client fails only until kombu reconnects, so retrying helps.
             return is_for_commands(exchange) and not is_replaced(self.cluster)
 
         with connection_errors(is_final), self._outage.heeded(self.client.connect_timeout):
             yield
 
     def read_parts(self, reference: bytes) -> Any:
-        """Returns what the parts of a large message hold, or None if they are gone."""
+        """Returns the content of a large message, which is stored in parts, or None if the parts are gone."""
         with self.calling():
             return self.parts.read(reference, timeout=self.options.call_timeout)
 
@@ -135,7 +137,8 @@ class ConnectionState:
                 self.outcomes.flush(self.options.call_timeout)
 
     def watch_session(self) -> None:
-        """Call it before the connection holds anything under the session."""
+        """Starts watching the session's state, and starts the background sweepers. Call this before the
+        connection holds anything under the session."""
         self.require_own_process()
         if self._session_watch is None:
             self.parts.sweeper.start()
@@ -145,7 +148,7 @@ class ConnectionState:
             self._session_watch.add_done_callback(lambda _: self._check_messages())
 
     def prefetcher(self, queue: str) -> Prefetcher:
-        """Returns the supply for a new consumer of a shared queue."""
+        """Creates the prefetcher that supplies a new consumer of a shared queue with messages."""
         supply = Prefetcher(self.cluster, self.inbox, self.outcomes, self.topology.work_queue(queue))
         if is_reply_queue(queue):
             with self.inbox.changed:
@@ -159,8 +162,9 @@ class ConnectionState:
 
     @staticmethod
     def free_replies(queue: str) -> None:
-        """Lets ``basic_get`` find a queue's ``rpc://`` results. Celery's ``get()`` leaves a consumer behind
-        on another connection, which would keep them from ``ready()``. It pauses until it is drained again."""
+        """Returns prefetched ``rpc://`` results to their queue, so that ``basic_get`` can find them. Celery's
+        ``get()`` leaves a consumer behind on another connection, which would hide them from ``ready()``. That
+        consumer pauses until its connection next calls ``drain_events``."""
         reader = _reply_readers.get(queue)
         if reader is None or reader.is_forked:
             return
@@ -188,7 +192,7 @@ class ConnectionState:
 
     def _check_messages(self) -> None:
         """Fails the connection if it has lost messages. A session has a lease with each group, and reports
-        only the first one that it loses. So the check repeats until the session is connected."""
+        only the first lease that it loses. So the check repeats until the session is connected."""
         if is_replaced(self.cluster):
             self.inbox.fail(BrokerUnavailable("another cluster has taken the broker's addresses"))
             return
@@ -203,8 +207,8 @@ class ConnectionState:
             call_later(CHECK_SECONDS, self._check_messages)
 
     def _check_cluster(self) -> None:
-        """Tells a worker that the cluster is down. One with messages keeps them until its session is lost.
-        Other consumers wait on, since not all of them connect again."""
+        """Fails a worker's connection if the cluster is down. A worker that holds messages keeps them until
+        its session is lost. Other consumers keep waiting, since not all of them would reconnect."""
         if self.is_of_worker and not any(len(channel.deliveries) for channel in list(self.channels)):
             self._outage.ask()
             if text := self._outage.reason(self.client.connect_timeout):
@@ -224,7 +228,8 @@ class ConnectionState:
                     raise TimeoutError("timed out")
         except Exception as error:
             if error is self.inbox.failure:
-                # Not earlier: kombu replaces a closed connection silently, and without its consumers.
+                # Close only now that the caller sees the error: kombu silently replaces a closed connection,
+                # without restoring its consumers.
                 self._end()
             raise
         finally:
@@ -252,7 +257,7 @@ class ConnectionState:
             self.inbox.fail(BrokerUnavailable("the connection is closed"))
 
 
-@atexit.register  # After the client's own function, so it runs before the sessions end.
+@atexit.register  # Registered after the client's exit hook, so it runs before sessions end.
 def _flush_at_exit() -> None:
     """Sends the last acknowledgements of a program that does not close its connections."""
     for connection in list(_connections):

@@ -1,17 +1,17 @@
-"""Finds Celery's tasks that wait for their time, to revoke them in the cluster and to wake them on time.
+"""Indexes Celery tasks that wait for their ETA, to revoke them in the cluster and to wake them on time.
 
-The sorted map ``celery/delayed`` has the id of each such task until it is due. The value has its number in
-each of its queues, or None if the queue must be searched: a transaction submits the task, or several messages
-have its id. A user without the right to this map does without it.
+The sorted map ``celery/delayed`` has the id of each such task until it is due. The value has the task's
+number in each of its queues, or None if the queue must be searched: a transaction submits the task, or
+several messages have its id. For a user without permission for this map, the broker works without the index.
 
 The next worker discards a task that was revoked here, and marks it as REVOKED. Some revocations reach only
 running workers: those of tasks that are due, those with a ``destination`` or by stamped headers, and those of
 tasks sent with ``task_protocol = 1`` or by an older release of Quorate.
 
-An ETA is a time on the wall clock, but a delay stands still during an outage. So the map also has an *alarm*
-for each delayed message, whose key has the queue, the ETA and the message's number. Consumers read the alarms
-that are due, and make those messages ready that are still delayed. The keys are bytes and the values empty
-dicts, so older releases pass over them.
+An ETA is a time on the wall clock, but a delay stops counting down during an outage. So the map also has an
+*alarm* for each delayed message, whose key has the queue, the ETA and the message's number. Consumers read
+the alarms that are due, and make those messages ready that are still delayed. The keys are bytes and the
+values empty dicts, so older releases ignore them.
 """
 
 from __future__ import annotations
@@ -39,21 +39,24 @@ from quorate.primitives.wire.limits import KEY_BYTES_MAX
 from quorate.router.blocking.handles_generated import Client
 
 SECONDS_MIN: Final = 1.0
-"""A task that is due sooner is not noted."""
+"""A task that is due in fewer seconds than this is not indexed."""
 WINDOW: Final = 200
-"""Calls that are under way at a time."""
+"""The maximum number of calls to the cluster in progress at a time."""
 ALARM_MARGIN_S: Final = 86_400.0
-"""An alarm outlives its delay by this much, since the queue's group may be down while the map's is not."""
+"""An alarm (the map entry that wakes a delayed message) outlives the delay by this many seconds, since the
+queue's Raft group may be down while the map's group is up."""
 _ALARM: Final = struct.Struct(">16sQQ")
-"""A digest of the queue's name, the ETA in ms, and the message's number."""
+"""The layout of an alarm's key: a digest of the queue's name, the ETA in ms, and the message's number."""
 _UNKNOWN: Final = 1 << 63
-"""With a hash of its id, this stands for the number of a message that a transaction submits."""
+"""A message that a transaction submits has no known number yet. Its alarm uses this bit, combined with a hash
+of the task id, instead."""
 _REVOKED: Final = "quorate_revoked"
-"""A header."""
+"""The name of the header that marks a message as the copy of a revoked task."""
 
 
 def _key(id: object) -> str:
-    """An id may also be a UUID or a number. A long one is cut, and shares its note with others."""
+    """Returns the map key for a task id, which may also be a UUID or a number. A long id is truncated, so
+    several tasks may share an entry."""
     return str(id).encode(errors="replace")[:KEY_BYTES_MAX].decode(errors="ignore")
 
 
@@ -62,7 +65,7 @@ def _alarm(queue: str, seconds: float, number: int = 0) -> bytes:
 
 
 def _eta(headers: Mapping[str, Any]) -> float:
-    """The ETA in seconds of the wall clock; 0 if there is none."""
+    """Returns the ETA in the headers as a Unix timestamp, or 0 if there is none."""
     at = time_of(headers.get("eta"))
     return 0.0 if at is None else at.timestamp()
 
@@ -72,13 +75,14 @@ def _alarm_of(queue: str, headers: Mapping[str, Any], number: int | None) -> byt
 
 
 def _alarms_of(queue: str, task: Any) -> set[bytes]:
-    """The two alarms that a task of a work queue may have."""
+    """Returns the two alarm keys that a work queue's task may have: with its number, and with the placeholder
+    for an unknown number."""
     headers = headers_of(task.value)
     return {_alarm_of(queue, headers, number) for number in (task.id, None)}
 
 
 class Delayed:
-    """The notes of one broker."""
+    """One broker's index of the tasks that wait for their ETA, kept in a sorted map."""
 
     def __init__(self, client: Client, topology: Topology, prefix: str) -> None:
         self._client: Final = client
@@ -86,7 +90,8 @@ class Delayed:
         self._map: Final = client.sorted_map(f"{prefix}delayed", pinned=True)
 
     def note(self, envelope: Envelope, numbers: Mapping[str, int | None], timeout: float) -> None:
-        """Notes a message if it is such a task. It is sent already, so a failure raises no error."""
+        """Adds a message to the index if it is a task with a future ETA. The message is already sent, so a
+        failure is only logged."""
         if not numbers or envelope.due_in < SECONDS_MIN:
             return
         id = envelope.headers.get("id")
@@ -95,7 +100,8 @@ class Delayed:
             if id is not None:
                 self._put(_key(id), dict(numbers), envelope.due_in, timeout)
             for queue, number in numbers.items() if envelope.delay else ():
-                # An alarm without a number costs a search. It expires first, unless time has stood still.
+                # An alarm without a message number forces a search of the queue. It gets no margin, so it
+                # expires before it is needed, unless an outage has paused the delay.
                 ttl = time_to_live(envelope.delay + (ALARM_MARGIN_S if number else 0))
                 self._map.put(_alarm_of(queue, envelope.headers, number), {}, ttl=ttl, timeout=timeout)
         except PermissionDenied as error:
@@ -105,7 +111,7 @@ class Delayed:
 
     def wake(self, queue: str, lead: float, timeout: float) -> None:
         """Makes the delayed messages ready whose ETA is less than ``lead`` seconds away."""
-        horizon = time.time() + lead - SECONDS_MIN  # The cluster gets the first chance.
+        horizon = time.time() + lead - SECONDS_MIN  # Let the cluster's own timer fire first.
         tasks, is_searched = self._topology.work_queue(queue), False
         each: Any = partial(call_each, self._client, WINDOW, timeout=timeout)
         due = partial(
@@ -131,7 +137,8 @@ class Delayed:
                     return
 
     def remove(self, ids: list[Any], timeout: float) -> Iterator[tuple[str, list[Any]]]:
-        """Removes the messages of these tasks. Yields each queue with the values that it has lost."""
+        """Removes the messages of the tasks with these ids. Yields each queue's name with the values that
+        were removed from it."""
         wanted = set(map(str, ids))
         try:
             found: dict[Any, Any] = self._map.get_many(map(_key, wanted), timeout=timeout)
@@ -149,7 +156,7 @@ class Delayed:
         self._forget(list(found), timeout)
 
     def forget_queue(self, queue: str, timeout: float) -> None:
-        """Forgets the tasks that have left a queue by a purge."""
+        """Removes the index entries and alarms of tasks that a purge has removed from the queue."""
         try:
             notes: list[tuple[Any, Any]] = list(self._map.items(timeout=timeout))
         except PermissionDenied:
@@ -171,11 +178,13 @@ def _is_among(value: Any, ids: set[str]) -> bool:
 
 
 def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
-    """Returns the ids in a message that is Celery's command ``revoke`` for all workers."""
+    """Returns the task ids in a message that is Celery's ``revoke`` command for all workers. Returns an empty
+    list for any other message."""
     if not is_for_commands(exchange) or message["headers"].keys() != {"clock", "expires"}:
         return []
     kind, encoding = message["content_type"], message["content_encoding"]
-    match serialization.loads(message["body"], kind, encoding, force=True):  # This process has encoded it.
+    # Safe: this process encoded the body.
+    match serialization.loads(message["body"], kind, encoding, force=True):
         case {"method": "revoke", "arguments": {"task_id": ids}} as command:
             if not command.get("destination") and not command.get("pattern"):
                 return list(ids) if isinstance(ids, list | tuple | set) else [ids]
@@ -183,14 +192,16 @@ def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
 
 
 def revoked_copy(value: Mapping[str, Any]) -> Envelope:
-    """Returns a task that is due and revoked. For workers of older releases it has expired."""
+    """Returns a copy of a task that is due now and marked as revoked. Workers of older releases see the copy
+    as expired."""
     head = loads(value["head"])
     head["headers"].update({"eta": None, "expires": "2000-01-01T00:00:00+00:00", _REVOKED: True})
     return Envelope({**value, "head": dumps(head)}, head["headers"], priority=0, due_in=0, delay=0, ttl=None)
 
 
 def note_if_revoked(headers: dict[str, Any]) -> None:
-    """Tells this process's worker if a message that it gets is a :func:`revoked_copy`."""
+    """Adds the task to the revoked set of this process's worker if the received message is a
+    :func:`revoked_copy`."""
     if _REVOKED in headers and (state := sys.modules.get("celery.worker.state")) is not None:
         state.revoked.add(headers["id"])
         headers["expires"] = None

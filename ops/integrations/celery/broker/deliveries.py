@@ -1,8 +1,9 @@
 """The consumers of a channel, and the messages that they have not acknowledged.
 
-The prefetch count holds for all consumers together. While the channel has room, a call waits at each of its
-queues, so more messages may arrive than fit. The surplus returns at once. A queue that was passed over in
-this way gets the next free place, so the queue with the fastest leader cannot starve the others.
+The prefetch count applies to all consumers together. While the channel has room, a call waits at each of its
+queues, so more messages may arrive than fit. The surplus returns to its queue at once. A queue that was
+passed over in this way gets the next free place, so the queue with the fastest leader cannot starve the
+others.
 
 A message that is requeued, or whose consumer dies, returns to the head of its queue. A Celery task that does
 so again and again would keep the others from running. So the consumer that gets it next moves it to the end.
@@ -53,12 +54,13 @@ class Consumer:
         self.is_urgent = supply.is_urgent
 
     def backlog(self) -> int:
-        """Returns how many messages it can deliver now."""
+        """Returns how many messages this consumer can deliver now."""
         room, ready = None if self.no_ack else self._deliveries.room(), len(self.supply)
         return ready if room is None else min(room, ready)
 
     def pop(self) -> Callable[[], bool]:
-        """Takes the next message. Returns a function that runs the callback, or returns False."""
+        """Takes the next message. Returns a function that passes it to the callback and returns whether it
+        did so."""
         # The last message may have expired since ``backlog``.
         tag = self._deliveries.admit(self.supply.pop(), self) if len(self.supply) else None
         self._deliveries.served(self)
@@ -70,7 +72,8 @@ class Consumer:
         except BrokerUnavailable as error:
             if isinstance(self.supply, LocalQueue):
                 raise
-            # Consumers wait through an outage. That of rpc:// results would not recover from an error.
+            # Consumers wait out an outage instead of raising: the consumer of rpc:// results would not
+            # recover from an error.
             logger.warning("a message comes again after the outage: %s", error)
             return False
         if message is not None:
@@ -100,22 +103,23 @@ class Deliveries:
         self._turns: Final[list[Consumer]] = []
         """The consumers; the one that has waited longest for a message comes first."""
         self.prefetch_count = 0
-        """How many unacknowledged messages the consumers may have together; 0: any number."""
+        """The maximum number of unacknowledged messages of all consumers together; 0 means no limit."""
         self._counted = 0
-        """How many they have."""
+        """The number of unacknowledged messages that count against ``prefetch_count``."""
 
     def room(self) -> int | None:
-        """Returns how many more messages the consumers may get; None: any number."""
+        """Returns how many more messages the consumers may receive, or None if there is no limit."""
         return max(0, self.prefetch_count - self._counted) if self.prefetch_count else None
 
     def served(self, consumer: Consumer) -> None:
-        """Puts a consumer that got a message behind the others. The caller holds the inbox's lock."""
+        """Moves a consumer that received a message to the end of the turn order. The caller holds the inbox's
+        lock."""
         self._turns.remove(consumer)
         self._turns.append(consumer)
         self._refill()
 
     def _refill(self) -> None:
-        """Divides the room among the consumers' queues."""
+        """Divides the free prefetch capacity among the consumers' queues."""
         room = self.room()
         spare = room or 0
         others = []
@@ -127,7 +131,7 @@ class Deliveries:
                 share = min(spare, 1)
                 spare -= share
                 supply.allow(room, share)
-                if not supply.is_passed_over:  # Its call has already found nothing.
+                if not supply.is_passed_over:  # Its call has already returned no message.
                     spare += share
             else:
                 others.append(supply)
@@ -135,13 +139,13 @@ class Deliveries:
             supply.allow(room, ceil(spare / len(others)))
 
     def set_prefetch_count(self, limit: int) -> None:
-        """Changes the limit, also for consumers that run."""
+        """Changes the prefetch limit, also for consumers that are already running."""
         with self._inbox.changed:
             self.prefetch_count = limit
             self._refill()
 
     def add(self, consumer: Consumer) -> None:
-        """Starts a consumer, in the place of one with the same tag."""
+        """Starts a consumer, replacing any consumer with the same tag."""
         with self._inbox.changed:
             self.cancel(consumer.tag)
             self.consumers[consumer.tag] = consumer
@@ -163,7 +167,8 @@ class Deliveries:
             return consumer
 
     def admit(self, delivery: Delivery, consumer: Consumer | None) -> int | None:
-        """Gives a message its tag. Returns None if the program must not get it."""
+        """Registers a message as unacknowledged and returns its delivery tag. Returns None if the message is
+        lost or was already acknowledged, so the application must not receive it."""
         with self._inbox.changed:
             if delivery.is_lost:
                 delivery.abandon()
@@ -178,8 +183,8 @@ class Deliveries:
         return None
 
     def open(self, tag: int | None, *, no_ack: bool) -> Any:
-        """Returns the ``kombu.Message`` of a tag, or None. It may wait for the cluster, so the caller must
-        not hold the inbox's lock."""
+        """Returns the ``kombu.Message`` for a delivery tag, or None if it must not be delivered. This may
+        wait for the cluster, so the caller must not hold the inbox's lock."""
         if tag is None or (held := self._unacknowledged.get(tag)) is None:
             return None
         value = held[0].value
@@ -208,7 +213,8 @@ class Deliveries:
         return Message(channel=self._channel, delivery_tag=tag, **fields)
 
     def _gives_way(self, tag: int, delivery: Delivery) -> bool:
-        """Moves a task that has had its turns to the end of its queue. Returns whether it did."""
+        """Moves a task that has been redelivered too often to the end of its queue. Returns whether it was
+        moved."""
         if not isinstance(delivery, SharedDelivery) or not delivery.has_had_its_turns:
             return False
         try:
@@ -217,16 +223,17 @@ class Deliveries:
             self.finish(tag, ABANDON)
             raise
         if is_moved:
-            self.finish(tag, lambda _: None)  # The transaction has completed it.
+            self.finish(tag, lambda _: None)  # The move's transaction has already completed the task.
         return is_moved
 
     def holds(self, tag: int) -> bool:
-        """Whether a message is unacknowledged, and no other consumer may have it."""
+        """Whether a message is unacknowledged and still held exclusively by this channel."""
         held = self._unacknowledged.get(tag)
         return held is not None and not held[0].is_lost
 
     def acknowledge(self, tag: int, then: Callable[[], object] | None = None) -> None:
-        """Removes a message, also after :meth:`abandon_all`. Calls ``then`` when the cluster has answered."""
+        """Acknowledges a message, even after :meth:`abandon_all`. Calls ``then`` when the cluster has
+        answered."""
         with self._inbox.changed:
             if tag in self._unacknowledged:
                 self.finish(tag, methodcaller("acknowledge", then))
@@ -236,14 +243,14 @@ class Deliveries:
                 then()
 
     def abandon_all(self) -> None:
-        """Returns all messages, because the channel closes."""
+        """Returns all unacknowledged messages to their queues, because the channel is closing."""
         with self._inbox.changed:
             self._abandoned.update({tag: delivery for tag, (delivery, _) in self._unacknowledged.items()})
             self.finish_all(ABANDON)
 
     def finish(self, tag: int, outcome: Callable[[Delivery], None], *, multiple: bool = False) -> None:
-        """Ends a message, or all up to this one. Does nothing for those that have ended, as after
-        ``no_ack``."""
+        """Settles a message by calling ``outcome`` on it; with ``multiple``, all messages up to this tag.
+        Skips messages that are already settled, as with ``no_ack``."""
         if type(tag) is not int:
             raise PreconditionFailed(f"{tag!r} is not a delivery tag; pass message.delivery_tag")
         with self._inbox.changed:
@@ -257,7 +264,8 @@ class Deliveries:
             self._refill()
 
     def finish_all(self, outcome: Callable[[Delivery], None]) -> None:
-        """Ends all messages, the last one first: a local queue puts each at its front."""
+        """Settles all messages with ``outcome``, newest first. That keeps their order, since a local queue
+        puts each requeued message at its front."""
         with self._inbox.changed:
             for tag in reversed(list(self._unacknowledged)):
                 self.finish(tag, outcome)
@@ -266,7 +274,9 @@ class Deliveries:
         return len(self._unacknowledged)
 
     def count_lost(self) -> int:
-        """Returns how many unacknowledged messages other consumers may have by now."""
+        """Returns how many unacknowledged messages were lost with the session, so that other consumers may
+        have them by now."""
         with self._inbox.changed:
-            held = self._unacknowledged.values()  # With ``no_ack``, only while its parts are read.
+            # A ``no_ack`` message is held only while its parts are being read.
+            held = self._unacknowledged.values()
             return sum(delivery.is_lost for delivery, consumer in held if not (consumer and consumer.no_ack))

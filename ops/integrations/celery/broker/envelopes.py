@@ -1,4 +1,5 @@
-"""A kombu message as a value in the cluster, and what its properties mean for its delivery."""
+"""Converts a kombu message to and from a value in the cluster, and derives its priority, delay and time to
+live."""
 
 from __future__ import annotations
 
@@ -31,10 +32,11 @@ _PROPERTIES: Final = (
     "type",
     "user_id",
 )
-"""AMQP's properties. Celery also passes a task's other options as properties, and they need not be JSON."""
+"""The AMQP properties, the only properties that are stored. Celery also passes a task's other options as
+properties, and those may not be JSON-serializable."""
 _TTL_MIN: Final = 0.001
 _FRAMING_BYTES: Final = 64
-"""More than the encoding adds to the parts of an envelope."""
+"""An upper bound on the bytes that encoding adds to the fields of an envelope."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,19 +44,19 @@ class Envelope:
     """A message that is ready to be stored."""
 
     value: dict[str, Any]
-    """The body as it is, the routing key, and everything else as JSON."""
+    """The value to store: the unchanged body, the routing key, and everything else as JSON."""
     headers: Mapping[str, Any]
     priority: int
     due_in: float
-    """Seconds until its ETA."""
+    """Seconds until the message's ETA."""
     delay: float
-    """Seconds until consumers may get it."""
+    """Seconds until consumers may receive the message."""
     ttl: float | None
-    """Seconds for which it then waits for a consumer."""
+    """Seconds for which the message waits for a consumer after its delay; None means no limit."""
 
     @property
     def size(self) -> int:
-        """At least the bytes of the encoded value."""
+        """An upper bound on the size of the encoded value, in bytes."""
         value = self.value
         return len(value["body"]) + len(value["head"]) + len(value["key"].encode()) + _FRAMING_BYTES
 
@@ -63,11 +65,13 @@ class Envelope:
         return self.size > VALUE_BYTES_MAX
 
     def joined(self) -> bytes:
-        """Returns what the parts hold: the head, a zero byte, which JSON never has, and the body."""
+        """Returns the bytes to store in parts for a large message: the head, a zero byte (which JSON never
+        contains), and the body."""
         return b"\0".join((self.value["head"].encode(), self.value["body"]))
 
     def stub(self, reference: bytes) -> dict[str, Any]:
-        """Returns what stands for the value in parts. Its head has what listings need."""
+        """Returns the small placeholder that is queued instead of a large value stored in parts. Its head
+        keeps only the headers that listings need."""
         brief = {name: self.headers[name] for name in ("id", "task", "eta") if name in self.headers}
         return {"key": self.value["key"], "head": dumps({"headers": brief}), "parts": reference}
 
@@ -113,20 +117,22 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
 
 
 def task_fields(message: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Returns the fields of a Celery task, such as ``id`` and ``expires``; none for any other message.
+    """Returns the fields of a Celery task, such as ``id`` and ``expires``. Returns an empty mapping for any
+    other message.
 
     With ``task_protocol = 1`` they are in the body, which this function reads only if it is plain JSON."""
     fields: Any = message["headers"]
     if "task" not in fields and message["content_type"] == "application/json":
         try:
             fields = json.loads(message["body"] or "")
-        except ValueError:  # It is compressed, or its content type is wrong.
+        except ValueError:  # The body is compressed, or its content type is wrong.
             return {}
     return fields if isinstance(fields, Mapping) and "task" in fields and "id" in fields else {}
 
 
 def headers_of(value: Any) -> dict[str, Any]:
-    """Returns the headers in a value or a stub; none for what is neither."""
+    """Returns the headers of a stored message or of its stub. Returns an empty dict if the value is
+    neither."""
     try:
         return dict(loads(value["head"])["headers"])
     except (KeyError, TypeError, ValueError):
@@ -134,13 +140,15 @@ def headers_of(value: Any) -> dict[str, Any]:
 
 
 def reference_in(value: Any) -> bytes | None:
-    """Returns the reference to the parts of a stub; None for other values."""
+    """Returns the reference to a large message's parts if the value is its stub (placeholder), otherwise
+    None."""
     reference = value.get("parts") if isinstance(value, dict) else None
     return reference if is_reference(reference) else None
 
 
 def restored(stub: Any, joined: bytes | None) -> dict[str, Any] | None:
-    """Returns the value for a stub and what its parts hold; None if they are gone."""
+    """Rebuilds a large message's value from its stub and the content of its parts. Returns None if the parts
+    are gone."""
     if joined is None:
         return None
     head, _, body = joined.partition(b"\0")
@@ -178,7 +186,8 @@ def _whole_number(properties: dict[str, Any], name: str) -> int:
 
 
 def time_of(header: object) -> datetime | None:
-    """Returns the time in a header, if it has one. Like a worker, it takes one without a zone for UTC."""
+    """Parses a header as an ISO time, or returns None if it is not one. Like a Celery worker, this treats a
+    time without a zone as UTC."""
     try:
         at = datetime.fromisoformat(header) if isinstance(header, str) else None
     except ValueError:

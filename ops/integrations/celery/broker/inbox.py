@@ -9,30 +9,33 @@ from typing import Any, Final, Protocol
 
 
 class Source(Protocol):
-    """A consumer, as the inbox sees it."""
+    """The part of a consumer's interface that the inbox uses."""
 
     is_urgent: bool
-    """Whether its messages go first. Remote control must not wait behind tasks."""
+    """Whether this source's messages are delivered first. Remote control commands must not wait behind
+    tasks."""
 
     def backlog(self) -> int:
-        """Returns how many messages it can deliver now."""
+        """Returns how many messages this source can deliver now."""
 
     def pop(self) -> Callable[[], bool]:
-        """Takes the next message. Returns a function that runs the callback, or returns False."""
+        """Takes the next message. Returns a function that passes it to the callback and returns whether it
+        did so."""
 
 
 class Inbox:
-    """The consumers of a connection. They take turns, one message each."""
+    """Delivers the messages of a connection's consumers, round-robin, one message per turn."""
 
     def __init__(self) -> None:
         self.changed: Final = threading.Condition(threading.RLock())
-        """Its lock guards all consumers, local queues and unacknowledged messages of the connection. The
-        client's thread takes it, so its holder must never wait for the cluster."""
+        """This condition's lock guards all consumers, local queues and unacknowledged messages of the
+        connection. The client's thread also takes the lock, so its holder must never wait for the cluster."""
         self.sources: Final[list[Source]] = []
         self.failure: BaseException | None = None
         self._hub: Any = None
         self._sockets: tuple[socket.socket, socket.socket] | None = None
-        """For an event loop: the first is readable while there may be something to deliver."""
+        """A socket pair that wakes an event loop: the first socket is readable while there may be something
+        to deliver."""
         self._is_readable = False
 
     def wake(self) -> None:
@@ -85,7 +88,7 @@ class Inbox:
             self.wake()
 
     def _on_readable(self) -> None:
-        # One message for each turn of the loop: Celery acknowledges between the turns, and its solo pool
+        # Deliver one message per loop iteration: Celery acknowledges between iterations, and its solo pool
         # runs the whole task in the callback.
         self._deliver_one()
         with self.changed:
@@ -94,7 +97,7 @@ class Inbox:
                 self._sockets[0].recv(1)
 
     def detach(self, *, is_forked: bool = False) -> None:
-        """Ends :meth:`attach`. A forked process only closes its copies of the sockets: it shares the event
+        """Undoes :meth:`attach`. A forked process only closes its copies of the sockets: it shares the event
         loop's poller with its parent."""
         sockets, self._sockets, self._is_readable = self._sockets, None, False
         if sockets is not None:

@@ -27,7 +27,8 @@ LENGTH_MAX: Final = 10_000
 """A local queue without ``x-max-length`` drops its oldest messages beyond this number."""
 LOG_BYTES: Final = 16 << 20
 LOG_SECONDS: Final = 60.0
-"""A log's retention. It can be short, because watches read the log's history, not its entries."""
+"""A log's retention in seconds. It can be short, because watches read the log's change history, not its
+entries."""
 
 
 def limit_log(log: Log, timeout: float) -> None:
@@ -50,12 +51,13 @@ def _is_log_entry(value: object) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class LocalDelivery:
-    """A message of a local queue. It is in no other place, so only a requeue has anything to do."""
+    """A message of a local queue. It exists only in this process's memory, so acknowledging or rejecting it
+    needs no work; only requeuing does."""
 
     queue: LocalQueue
     value: Any
     expires: float
-    """By the monotonic clock."""
+    """When the message expires, in ``time.monotonic()`` seconds."""
     is_redelivered: bool = False
     is_lost: bool = False
     is_repetition: bool = False
@@ -67,14 +69,15 @@ class LocalDelivery:
     reject = set_aside = acknowledge
 
     def requeue(self) -> None:
-        """Returns it to the front of its queue."""
+        """Returns the message to the front of its queue."""
         self.queue.put_back(replace(self, is_redelivered=True))
 
     abandon = requeue
 
 
 class LocalQueue:
-    """Messages by priority, and then in the order of their arrival. Callers hold the inbox's lock."""
+    """An in-memory queue of messages, ordered by priority and then by arrival. Callers hold the inbox's
+    lock."""
 
     is_urgent = True
 
@@ -84,14 +87,15 @@ class LocalQueue:
         self.name: Final = name
         self.auto_delete: Final = auto_delete
         self.bindings: Final[set[tuple[str, str]]] = set()
-        """Pairs of an exchange and a key."""
+        """The queue's bindings, as (exchange, routing key) pairs."""
         self._inbox: Final = inbox
         self._ttl: Final = ttl
         self._length: Final = LENGTH_MAX if length is None else length
         self._may_overflow = length is not None
-        """Whether the user knows that messages are dropped."""
+        """Whether the user already knows that overflow drops messages, from setting ``x-max-length`` or from
+        a logged warning."""
         self._by_priority: Final[dict[int, deque[LocalDelivery]]] = {}
-        """No deque is empty."""
+        """The messages of each priority. A priority is removed when its deque becomes empty."""
 
     def __len__(self) -> int:
         for priority, messages in list(self._by_priority.items()):
@@ -106,7 +110,8 @@ class LocalQueue:
         return messages.popleft()
 
     def put(self, entry: dict[str, Any]) -> None:
-        """Adds an entry of a log."""
+        """Adds a message, given as an entry of an exchange's log. Drops the oldest message of the lowest
+        priority if the queue is full."""
         ttl = shorter(self._ttl, entry["ttl"])
         delivery = LocalDelivery(self, entry, math.inf if ttl is None else time.monotonic() + ttl)
         self._by_priority.setdefault(entry["priority"], deque()).append(delivery)
@@ -132,11 +137,12 @@ class LocalQueue:
         return count
 
     def allow(self, room: int | None, share: int | None = None) -> None:
-        """The messages are here already, so a consumer's room only matters to the inbox."""
+        """Only wakes the inbox. The messages are already in memory, so there is nothing to prefetch within
+        ``room``."""
         self._inbox.wake()
 
     def close(self) -> None:
-        """A consumer ends. The messages stay for the next one."""
+        """Called when a consumer stops. Does nothing: the messages stay for the next consumer."""
 
 
 class LocalQueues:
@@ -159,7 +165,8 @@ class LocalQueues:
             self.by_name[queue.name] = queue
 
     def bind(self, queue: LocalQueue, exchange: str, key: str) -> None:
-        """The queue gets all matching messages that are published after this call."""
+        """Binds a queue to an exchange. The queue gets all matching messages that are published after this
+        call."""
         if (exchange, key) not in queue.bindings:
             self._follow(exchange, self._topology.type_of(exchange))
             self._topology.open_log(exchange)

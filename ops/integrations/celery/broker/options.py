@@ -20,10 +20,10 @@ _OF_KOMBU: Final = (
     "interval_step",
     "max_retries",
 )
-"""kombu itself reads these from the transport's options."""
+"""The transport options that kombu itself reads."""
 _WITHOUT_EFFECT: Final = ("confirm_publish", "polling_interval", "visibility_timeout")
-"""Options of other brokers that a project may keep: Quorate always confirms, pushes messages, and has
-sessions."""
+"""Options of other brokers that are accepted and ignored. Quorate always confirms publishes, pushes messages
+instead of polling, and uses sessions instead of a visibility timeout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,17 +31,18 @@ class Options:
     """The broker's own ``broker_transport_options``."""
 
     prefix: str = "celery/"
-    """The names of the broker's primitives begin with it."""
+    """The prefix of the names of all the broker's primitives."""
     call_timeout: float = 30.0
     """A call to the cluster fails with a connection error after this many seconds."""
     eta_lead: float = 60.0
-    """A task with an ETA waits in the cluster until this many seconds before it, and then in a worker."""
+    """A task with an ETA waits in the cluster until this many seconds before the ETA, and then waits in a
+    worker."""
     attempts: int | None = None
-    """A message becomes a dead letter when consumers have requeued it this often, or rejected it. None: no
-    limit and no dead letters. It applies to queues that do not exist yet."""
+    """A message becomes a dead letter when consumers have requeued it this many times, or rejected it. None
+    means no limit and no dead letters. The option applies only to queues that do not exist yet."""
     together: tuple[tuple[str, str], ...] = ()
-    """Queues, each with the key that co-locates it, so that a transaction can send a task. Users give a
-    dict."""
+    """Pairs of a queue name and the key that co-locates the queue with other primitives, so that a
+    transaction can send a task. Users pass a dict."""
     _has_timeout: bool = False
 
     @property
@@ -99,7 +100,7 @@ def read_url(client: Any) -> str:
     host: str = client.hostname or "localhost"
     if "://" in host:
         return host
-    # The program has given the parts one by one.
+    # The application passed host, port and virtual host separately, not as a URL.
     scheme = "quorates" if client.transport_cls == "quorates" else "quorate"
     address = f"[{host}]" if ":" in host else host
     port = f":{client.port}" if client.port else ""

@@ -1,4 +1,4 @@
-"""Puts a message into the queues and the log that its route names."""
+"""Publishes a message to the shared queues and the exchange log that it is routed to."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ from quorate.primitives.types.work_queue.handle_failures import backoff_ms
 from quorate.router.blocking.handles_generated import Client
 
 LOCAL_SECONDS: Final = 300.0
-"""How long the parts of a message for local queues stay. Celery's commands and replies expire then, too."""
+"""Seconds for which the parts of a large message for local queues are kept. Celery's commands and replies
+expire after the same time."""
 
 Submission = tuple[str, dict[str, Any], dict[str, Any]]
 """The name of a work queue, a value, and the options of ``submit``."""
@@ -70,7 +71,7 @@ class Publisher:
     def publish(
         self, message: dict[str, Any], exchange: str, key: str, *, mandatory: bool, timeout: float
     ) -> None:
-        """Returns when a majority of each queue's replicas has the message on disk."""
+        """Publishes a message, and returns when a majority of each queue's replicas has it on disk."""
         envelope = seal(message, exchange, key, self._options.eta_lead)
         if ids := revoked_ids(message, exchange):
             self._revoke(ids, timeout)
@@ -91,19 +92,21 @@ class Publisher:
             self._topology.log(exchange).append(log_entry(envelope, value), timeout=timeout)
 
     def move_to_end(self, delivery: SharedDelivery, timeout: float) -> bool:
-        """Puts a Celery task behind the others of its priority, in one transaction. After ten deliveries
-        it also waits, so that lower priorities get their turn. The task must not be in parts. Returns False
-        if the consumer still has the message. After an error, it may have moved."""
+        """Puts a Celery task behind the others of its priority, in one transaction. After ten deliveries the
+        task is also delayed, so that lower priorities get their turn. The task must not be a large message,
+        stored in parts. Returns False if the consumer still has the message. If this raises, the task may
+        have moved anyway."""
         message, queue = unseal(delivery.value), self._topology.queue_of(delivery.queue)
         if not task_fields(message):
             return False
-        envelope = seal(message, "", queue, self._options.eta_lead)  # Only for its options.
+        # Built only to compute the submit options.
+        envelope = seal(message, "", queue, self._options.eta_lead)
         try:
             options = envelope.options(self._topology.route("", queue).queues.get(queue))
-            if options["ttl"] is not None:  # Its time to live would begin again.
+            if options["ttl"] is not None:  # Moving the task would restart its time to live.
                 return False
             found = self._client.admin("primitive-info", self._topology.name_of(queue), timeout=timeout)
-            if found is None or found["settings"]["attempts"]:  # Its attempts would count from 1 again.
+            if found is None or found["settings"]["attempts"]:  # Moving would reset the attempt count.
                 return False
             deliveries = delivery.earlier_deliveries
             options["delay"] = max(options["delay"], backoff_ms(deliveries) / 1000)
@@ -133,8 +136,9 @@ class Publisher:
         return number
 
     def _revoke(self, ids: list[Any], timeout: float) -> None:
-        """Replaces each of these tasks that waits by a copy that any worker discards at once. So a worker
-        stores its state and tells its chord, as for a task that it knows to be revoked."""
+        """Replaces each of these tasks that still waits for its ETA with a copy that any worker discards at
+        once. The worker then stores the task's state and notifies its chord, as for any task that it knows to
+        be revoked."""
         for queue, values in self._delayed.remove(ids, timeout):
             small = []
             for value in values:

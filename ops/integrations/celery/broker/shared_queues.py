@@ -1,4 +1,4 @@
-"""The consuming side of a queue in the cluster: takes messages ahead, and reports how each one ended."""
+"""The consuming side of a queue in the cluster: prefetches messages, and reports each message's outcome."""
 
 from __future__ import annotations
 
@@ -25,21 +25,23 @@ BATCH_MAX: Final = 100
 """The most tasks that one call takes or completes."""
 
 TURNS_MAX: Final = 3
-"""A Celery task that was delivered this often goes to the end of its queue."""
+"""A Celery task that was delivered this many times is moved to the end of its queue."""
 REDELIVERED: Final = "redelivered"
-"""A field in the value of such a task, whose attempts count from 1 again: how often it was delivered before.
-Release 1.1 writes True, and older ones ignore it."""
+"""The name of a field in the value of a task that was moved to the end of its queue, which resets its attempt
+count. The field holds the number of earlier deliveries. Release 1.1 writes True, and older releases ignore
+the field."""
 
 _late: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
-"""The last tasks that this process has acknowledged after losing them: each with its queue, number
-and id. It may take them again before they are removed."""
+"""The most recent tasks that this process acknowledged after losing them, as (queue, number, task id). The
+process may receive them again before they are removed."""
 
 Completion = tuple[Task, Callable[[], object] | None]
 """A task, and what to call when the cluster has answered."""
 
 
 class Outcomes:
-    """Tells the cluster how a connection's messages ended. The consumer does not wait for that."""
+    """Reports a connection's acknowledgements, rejections and requeues to the cluster in the background, so
+    that the consumer does not wait."""
 
     def __init__(self, client: Client, inbox: Inbox, parts: Parts, *, has_dead_letters: bool) -> None:
         self._client: Final = client
@@ -47,13 +49,13 @@ class Outcomes:
         self._parts: Final = parts
         self.has_dead_letters: Final = has_dead_letters
         self._completed: Final[dict[WorkQueue, list[Completion]]] = {}
-        """For each queue with a batch under way: the tasks of the next batch."""
+        """For each queue with a batch in progress: the tasks of the next batch."""
         self.open = 0
         """The number of tasks whose outcome the cluster has not confirmed."""
 
     def complete(self, queue: WorkQueue, task: Task, then: Callable[[], object] | None) -> None:
-        """Removes a task, also if this process has lost it. Tasks that end while a batch is under way share
-        the next round trip."""
+        """Removes a task from its queue, even if this process has lost it. Tasks that finish while a batch is
+        in progress share the next round trip."""
         with self._changed:
             if task.state not in ("connected", "suspended") and (id := headers_of(task.value).get("id")):
                 _late.append((queue.name, task.id, id))
@@ -87,12 +89,14 @@ class Outcomes:
             self._confirmed(len(batch) - len(unfinished))
 
     def _finish(self, queue: WorkQueue, tasks: list[tuple[Task, bool]]) -> None:
-        """Removes the parts of messages. Also removes those that were acknowledged too late: a task that
-        always costs its worker the session, by holding the GIL, would otherwise run without end."""
+        """Removes the stored parts of large messages. Also removes messages that were acknowledged after
+        their session was lost. Otherwise a task that always makes its worker lose the session, by holding the
+        GIL, would rerun forever."""
         try:
             for task, is_completed in tasks:
                 found = None if is_completed else queue.get(task.id)
-                if found is not None and found.value == task.value:  # A new queue uses the same numbers.
+                # A recreated queue reuses task numbers, so compare the values.
+                if found is not None and found.value == task.value:
                     logger.warning(
                         "a message of %r was acknowledged after its session was lost, and may have been"
                         " delivered again; raise the transport option 'session_timeout'",
@@ -101,13 +105,13 @@ class Outcomes:
                     queue.remove(task.id)
                 self._parts.discard(reference_in(task.value), timeout=None)
         except QuorateError as error:
-            if not is_replaced(self._client):  # Otherwise they have gone with their cluster.
+            if not is_replaced(self._client):  # If the cluster was replaced, the messages are gone with it.
                 logger.warning("acknowledged messages of %r may come again: %s", queue.name, error)
         finally:
             self._confirmed(len(tasks))
 
     def fail(self, task: Task, retry_in: float | None) -> None:
-        """Ends an attempt; see ``Task.fail``."""
+        """Marks the task's current attempt as failed; see ``Task.fail``."""
         self._send(task.fail, retry_in)
 
     def release(self, task: Task) -> None:
@@ -153,52 +157,56 @@ class SharedDelivery:
 
     @property
     def is_redelivered(self) -> bool:
-        """Whether a consumer had it before."""
+        """Whether the message was delivered to a consumer before."""
         return self.task.attempt > 1 or REDELIVERED in self.value
 
     @property
     def earlier_deliveries(self) -> int:
-        """How often consumers had it before, also under other ids."""
+        """How many times the message was delivered before, including before it was moved to the end of its
+        queue under a new id."""
         before = self.value.get(REDELIVERED)
         return self.task.attempt - 1 + (before if isinstance(before, int) else 0)
 
     @property
     def has_had_its_turns(self) -> bool:
-        """Whether it keeps returning to the head of its queue, and no limit of attempts will end that."""
+        """Whether the message keeps returning to the head of its queue, with no attempt limit to stop
+        that."""
         return self.task.attempt > TURNS_MAX and not self.outcomes.has_dead_letters
 
     @property
     def is_lost(self) -> bool:
-        """Whether another consumer may have it by now."""
+        """Whether this process has lost the message, so that another consumer may have it by now."""
         return self.task.lost
 
     @property
     def is_repetition(self) -> bool:
-        """Whether this process has acknowledged it already."""
+        """Whether this process has already acknowledged the message, after losing it."""
         return bool(_late) and (self.queue.name, self.task.id, headers_of(self.value).get("id")) in _late
 
     def acknowledge(self, then: Callable[[], object] | None = None) -> None:
-        """Removes it. Calls ``then`` when the cluster has answered."""
+        """Removes the message from its queue. Calls ``then`` when the cluster has answered."""
         self.outcomes.complete(self.queue, self.task, then)
 
     def reject(self) -> None:
-        """Removes it, or makes it a dead letter if the ``attempts`` option is set."""
+        """Removes the message, or makes it a dead letter if the ``attempts`` option is set."""
         if self.outcomes.has_dead_letters:
             self.set_aside()
         else:
             self.acknowledge()
 
     def set_aside(self) -> None:
-        """Makes it a dead letter."""
+        """Makes the message a dead letter."""
         self.outcomes.fail(self.task, None)
 
     def requeue(self) -> None:
-        """Returns it to its place, marked as redelivered. After ten attempts, it first waits for a while."""
+        """Returns the message to its place in the queue, marked as redelivered. After ten attempts, the
+        message is first delayed by a backoff."""
         self.outcomes.fail(self.task, backoff_ms(self.task.attempt) / 1000)
 
     def abandon(self) -> None:
-        """Returns it because its channel closes. Only a counted attempt marks it as redelivered, but restarts
-        of workers must not make dead letters."""
+        """Returns the message to its queue because its channel is closing. Only a counted attempt marks it as
+        redelivered. With dead letters enabled the attempt is not counted, because worker restarts must not
+        create dead letters."""
         if self.outcomes.has_dead_letters:
             self.outcomes.release(self.task)
         else:
@@ -206,7 +214,8 @@ class SharedDelivery:
 
 
 class Prefetcher:
-    """Takes messages for one consumer. One call waits at a time, so they arrive in the queue's order.
+    """Prefetches messages for one consumer. Only one call is pending at a time, so messages arrive in the
+    queue's order.
 
     Callers hold the inbox's lock."""
 
@@ -220,15 +229,16 @@ class Prefetcher:
         self._taken: Final[deque[Task]] = deque()
         self._call: Future[Any] | None = None
         self._room = 0
-        """How many more messages the consumer may get, with those in ``_taken``."""
+        """How many more messages the consumer may receive, including those already in ``_taken``."""
         self._share = 0
-        """How many of them it asks for. The channel's other queues get the rest."""
+        """How much of ``_room`` this prefetcher asks the cluster for. The channel's other queues get the
+        rest."""
         self._is_paused = False
         self.is_passed_over = False
-        """Whether it has returned a message for lack of room. The channel then keeps a place for it, so its
-        next call must not wait."""
+        """Whether this prefetcher had to return a message because the prefetch limit was reached. The channel
+        then reserves capacity for it, so its next call must not block."""
         self.refill: Callable[[], None] | None = None
-        """Lets the channel divide its room anew."""
+        """A callback that makes the channel redistribute its free prefetch capacity."""
 
     def __len__(self) -> int:
         return len(self._taken)
@@ -239,14 +249,14 @@ class Prefetcher:
         return SharedDelivery(self._outcomes, self._queue, self._taken.popleft())
 
     def allow(self, room: int | None, share: int | None = None) -> None:
-        """Sets how many more messages the consumer may get; None: any number. Returns the surplus. With
-        ``share``, it asks only for that many."""
+        """Sets how many more messages the consumer may receive; None means no limit. Surplus messages go back
+        to the queue. With ``share``, prefetches only that many."""
         self._room = BATCH_MAX if room is None else room
         self._share = self._room if share is None else share
         self._adjust()
 
     def pause(self) -> None:
-        """Returns what the consumer has not got, and takes nothing until :meth:`resume`."""
+        """Gives undelivered messages back to the queue, and takes no more until :meth:`resume`."""
         self._is_paused = True
         if self._call is not None and self._call.cancel():
             self._call = None
@@ -254,7 +264,7 @@ class Prefetcher:
         self._give_up_place()
 
     def resume(self) -> None:
-        """Ends :meth:`pause`, if it was called."""
+        """Resumes prefetching after :meth:`pause`. Does nothing if not paused."""
         if self._is_paused:
             self._is_paused = False
             self._adjust()
@@ -294,7 +304,7 @@ class Prefetcher:
                 taken = call.result()
                 self._taken.extend(taken if isinstance(taken, list) else [taken])
                 self._inbox.wake()
-            elif not isinstance(error, SessionLost):  # After that, the next call gets a new lease.
+            elif not isinstance(error, SessionLost):  # After SessionLost, the next call gets a new lease.
                 if self._room > 0:
                     is_transient = isinstance(error, (*TRANSIENT, Deleted))
                     self._inbox.fail(BrokerUnavailable(str(error)) if is_transient else error)
@@ -302,7 +312,8 @@ class Prefetcher:
             self._adjust()
 
     def close(self) -> None:
-        """Returns what the consumer has not got. So does a call that is too far along to be cancelled."""
+        """Gives undelivered messages back to the queue. If the pending call can no longer be cancelled, its
+        messages go back when they arrive."""
         self.allow(0)
         if self._call is not None:
             self._call.cancel()

@@ -5,7 +5,7 @@
 | ``exchange/EXCHANGE/type`` | ``direct``, ``topic`` or ``fanout`` |
 | ``exchange/EXCHANGE/log`` | True once a local queue was bound: the exchange's log then gets each message |
 | ``exchange/EXCHANGE/binding/KEY/QUEUE`` | the time to live of the shared queue's messages |
-| ``queue/QUEUE`` | for each shared queue: the same, and whether the queue is temporary |
+| ``queue/QUEUE`` | for each shared queue: its messages' time to live, and whether it is temporary |
 | ``temporary/QUEUE`` | how long it may be unused, since when it is, and the rules of ``make_temporary`` |
 | ``user/QUEUE/ID`` | whether the queue is local. It lives as long as the session of the queue's user |
 
@@ -38,7 +38,7 @@ EXCHANGE_TYPES: Final = ("direct", "topic", "fanout")
 UNDECLARED_SECONDS: Final = 86_400.0
 """How long messages wait in a queue that no program has declared."""
 REPLY_SECONDS: Final = 300.0
-"""How long a queue of ``rpc://`` results outlasts the session of its program."""
+"""Seconds for which a queue of ``rpc://`` results outlives the session of the process that reads it."""
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -49,7 +49,7 @@ class Route:
     queues: dict[str, float | None] = field(default_factory=dict)
     """Shared queues, each with the time to live of its messages."""
     to_log: bool = False
-    """Whether local queues may want it."""
+    """Whether the message also goes to the exchange's log, which feeds local queues."""
 
 
 def matches(kind: str, pattern: str, key: str) -> bool:
@@ -58,7 +58,7 @@ def matches(kind: str, pattern: str, key: str) -> bool:
     if kind != "topic":
         return kind == "fanout" or pattern == key
     words = key.split(".") if key else []
-    ends = {0}  # The numbers of words that the pattern so far can stand for.
+    ends = {0}  # Each number of leading words that the pattern so far can match.
     for part in pattern.split(".") if pattern else []:
         if part == "#" and ends:
             ends = set(range(min(ends), len(words) + 1))
@@ -68,17 +68,19 @@ def matches(kind: str, pattern: str, key: str) -> bool:
 
 
 def is_reply_queue(queue: str) -> bool:
-    """Whether it is named like a queue of ``rpc://`` results, which only one thread of one process reads."""
+    """Whether the name is that of a queue of ``rpc://`` results (a UUID). Only one thread of one process
+    reads such a queue."""
     return _UUID.fullmatch(queue) is not None
 
 
 def is_for_commands(exchange: str) -> bool:
-    """Whether Celery's remote control sends its commands there."""
+    """Whether this is the exchange to which Celery's remote control sends its commands."""
     return exchange.endswith(".pidbox") and not exchange.startswith("reply.")
 
 
 def broker_outage(client: Client, options: Options) -> Outage:
-    """The client's :class:`Outage`, which asks for the topology: every user of the broker may read that."""
+    """Returns the client's :class:`Outage` tracker. It probes the cluster by reading the topology map, which
+    every user of the broker may read."""
     return outage_of(client, f"{options.prefix}topology")
 
 
@@ -87,7 +89,8 @@ def _path(*parts: str) -> str:
 
 
 class Topology:
-    """One connection's access to the map, and to the primitives that hold the messages."""
+    """One connection's access to the map of exchanges, queues and bindings, and to the primitives that hold
+    the messages."""
 
     def __init__(self, client: Client, options: Options) -> None:
         self._client: Final = client
@@ -98,9 +101,10 @@ class Topology:
         self._declared: Final[dict[str, dict[str, Any]]] = {}
         """The shared queues that this connection has declared. A publish to one of them needs no read."""
         self._handles: Final[dict[str, WorkQueue]] = {}
-        """Of the same queues."""
+        """The work queue handle of each shared queue that this connection has declared."""
         self._uses: Final[dict[str, tuple[str, bool]]] = {}
-        """By queue: the key and the value of this connection's entry as a user."""
+        """By queue: the map key and value of the entry that registers this connection as a user of the
+        queue."""
         self._lives: Final[dict[str, tuple[float, dict[str, bool]]]] = {}
         """By queue: the arguments of :meth:`make_temporary`."""
 
@@ -110,11 +114,11 @@ class Topology:
         return handle or self._client.work_queue(self.name_of(queue), attempts=self._options.attempts)
 
     def name_of(self, queue: str) -> str:
-        """Returns the full name of that work queue."""
+        """Returns the full name of the work queue that holds a shared queue's messages."""
         return full_name(dict(self._options.together).get(queue), f"{self._options.prefix}queue/{queue}")
 
     def queue_of(self, tasks: WorkQueue) -> str:
-        """Returns the shared queue whose messages a work queue holds."""
+        """Returns the name of the shared queue whose messages a work queue holds."""
         return split_name(tasks.name)[1].removeprefix(f"{self._options.prefix}queue/")
 
     def queues(self) -> list[str]:
@@ -132,7 +136,8 @@ class Topology:
             yield [unquote(part) for part in str(key).removeprefix(prefix).split("/")], value
 
     def _set(self, key: str, value: Any) -> bool:
-        """Writes only if the entry differs, and returns whether it did: most declarations repeat others."""
+        """Writes the value only if the entry differs, since most declarations are repeats. Returns whether it
+        wrote."""
         entry = self._map.entry(key, timeout=self._options.timeout)
         if entry is not None and entry.value == value:
             return False
@@ -164,7 +169,8 @@ class Topology:
             self._map.put_if_absent(key, kind, timeout=self._options.timeout)
 
     def _declare_again(self, exchange: str) -> None:
-        """Repeats this connection's declarations, which kombu does not, after a deletion or a restore."""
+        """Repeats this connection's declarations of an exchange and its bindings, after a deletion or a
+        restore from backup. kombu does not do that itself."""
         kind, bound = self._exchanges[exchange]
         self._create_exchange(exchange, kind)
         for key, queue in list(bound):
@@ -223,7 +229,7 @@ class Topology:
         return Route(queues, to_log)
 
     def _deserted(self, queues: set[str]) -> list[str]:
-        """Returns those with ``auto_delete`` whose consumers have gone."""
+        """Returns the given queues that have ``auto_delete`` and no consumers left."""
         names: dict[Any, str] = {_path("temporary", queue): queue for queue in queues}
         lives: dict[Any, Any] = self._map.get_many(names, timeout=self._options.timeout) if names else {}
         needy = [names[key] for key, life in lives.items() if life.get("needs_user")]
@@ -238,8 +244,8 @@ class Topology:
             return Route(to_log=True)
         if not queue:
             return Route()
-        # RabbitMQ drops such a message. Here it waits for a consumer that starts later, but not for ever:
-        # it may be a reply to a program that has ended.
+        # RabbitMQ drops a message for an undeclared queue. Here it waits for a consumer that starts later,
+        # but not forever: it may be a reply to a process that has exited.
         self._start_life(queue, REPLY_SECONDS if is_reply_queue(queue) else UNDECLARED_SECONDS)
         return Route({queue: None})
 
@@ -249,7 +255,7 @@ class Topology:
         return self._map.get(_path("queue", queue), timeout=self._options.timeout)
 
     def declare_queue(self, queue: str, ttl: float | None, *, is_temporary: bool) -> None:
-        """Creates a shared queue, or changes its settings. ``ttl`` is that of its messages."""
+        """Creates a shared queue, or changes its settings. ``ttl`` is the time to live of its messages."""
         settings = {"ttl": ttl, "temporary": is_temporary}
         if self._declared.get(queue) != settings:
             handle = self.work_queue(queue)  # Refuses an invalid name before anything is written.
@@ -276,7 +282,7 @@ class Topology:
         if settings is None:
             if queue not in self._declared:
                 raise NotFound(f"there is no queue {queue!r}; declare it first")
-            settings = self._declared[queue]  # Another program has deleted it since.
+            settings = self._declared[queue]  # Another process has deleted the queue in the meantime.
             self._set(_path("queue", queue), settings)
         ttl: float | None = settings["ttl"]
         return ttl
@@ -306,7 +312,7 @@ class Topology:
             self._uses[queue] = key, is_local
 
     def stop_using(self, queue: str) -> None:
-        """Ends :meth:`use`, without waiting for the cluster."""
+        """Unregisters this connection as a user of the queue, without waiting for the cluster."""
         self._lives.pop(queue, None)
         if use := self._uses.pop(queue, None):
             self._withdraw(use[0])
@@ -315,19 +321,21 @@ class Topology:
         persist(self._client, lambda _: None, self._map.remove, key)
 
     def renew_uses(self) -> None:
-        """Registers the uses again after a lost session, without waiting for the cluster."""
+        """Registers this connection again as a user of its queues after a lost session, without waiting for
+        the cluster."""
 
         def renewed(queue: str, use: tuple[str, bool], _: object) -> None:
-            if self._uses.get(queue) != use:  # It ended meanwhile.
+            if self._uses.get(queue) != use:  # The connection unregistered in the meantime.
                 self._withdraw(use[0])
 
         for queue, use in list(self._uses.items()):
             persist(self._client, partial(renewed, queue, use), self._map.put, *use, session=True)
 
     def make_temporary(self, queue: str, grace: float, **rules: bool) -> None:
-        """Uses a shared queue, which a sweep removes once it has had no user for ``grace`` seconds. With
-        ``needs_user``, exchanges pass it by meanwhile. With ``if_empty``, it stays while it has messages.
-        Also removes other queues whose time is over."""
+        """Registers as a user of a shared queue, and lets a sweep remove the queue once it has had no user
+        for ``grace`` seconds. With ``needs_user``, exchanges skip the queue while it has no user. With
+        ``if_empty``, it stays while it has messages. Also runs a sweep, which removes other expired
+        queues."""
         if self._lives.get(queue) != (grace, rules):
             self.use(queue, is_local=False)
             self._start_life(queue, grace, **rules)
@@ -351,10 +359,12 @@ class Topology:
                 self._replace(key, life, {**life, "unused": now})
             elif now - since > life["grace"]:
                 settings = self._settings(queue)
-                if life.get("if_empty"):  # Its settings say that it stays, for the sweeps of older releases.
+                # Such a queue's settings mark it as permanent, so that sweeps by older releases leave it
+                # alone.
+                if life.get("if_empty"):
                     if self._is_empty(queue) and self._replace(key, life, life):
                         self.delete_queue(queue)
-                elif settings is not None and not settings["temporary"]:  # A later declaration made it stay.
+                elif settings is not None and not settings["temporary"]:  # It was redeclared as permanent.
                     self._remove("temporary", queue)
                 elif self._replace(key, life, life):
                     logger.info("removing the queue %r, which was unused for %.0f s", queue, now - since)
@@ -365,7 +375,8 @@ class Topology:
         return not (stats.ready or stats.delayed or stats.assigned or stats.dead or stats.waiting)
 
     def _replace(self, key: str, old: Any, new: Any) -> bool:
-        """Returns False if a new user of the queue has written the entry since it was read."""
+        """Compares and sets an entry. Returns False if a new user of the queue has written the entry since it
+        was read."""
         return self._map.compare_and_set(key, old, new, timeout=self._options.timeout)
 
     def close(self) -> None:
@@ -374,8 +385,8 @@ class Topology:
 
 
 class Keeper(Topology):
-    """A process's own access to the topology. It removes unused queues, and uses those that outlast a
-    connection."""
+    """A process-wide view of the topology. It removes unused queues, and stays registered as a user of the
+    queues that must outlive a connection."""
 
     def __init__(self, client: Client, options: Options) -> None:
         super().__init__(client, options)

@@ -1,11 +1,12 @@
-"""Prepares a Celery worker: it may use a quota's reserve, and acknowledges a task before it begins.
+"""Prepares a Celery worker: lets it use a quota's reserve, and makes it acknowledge a task before the task
+begins.
 
 Celery leaves an early acknowledgement to its event loop, and begins the task at once. A task that blocks that
 loop, holds the GIL or kills its worker would then run again. So the acknowledgement is sent when the pool
 accepts the task, and the task waits for the cluster's answer.
 
-The task may be in a forked process. So each task gets a serial number, and the worker writes that into shared
-memory when the answer is there.
+The task may be in a forked process. So each task gets a serial number, and the worker writes that number into
+shared memory when the answer arrives.
 """
 
 from __future__ import annotations
@@ -27,21 +28,24 @@ from quorate.ops.integrations.celery.patches import patch_request, patch_worker
 from quorate.ops.integrations.clients import use_quota_reserve
 
 WAIT_SECONDS: Final = 10.0
-"""After this time a task begins without the answer. It may be acknowledged, and must not be lost."""
+"""After this many seconds, a task begins without the cluster's confirmation of its acknowledgement. The
+acknowledgement may have taken effect, so not running the task could lose it."""
 _PAUSE_SECONDS: Final = 0.0003
 _POOL_LIMITS: Final = ("timeout", "soft_timeout")
 _SLOTS: Final = 1 << 16
 _FIELD: Final = "quorate_acknowledgement"
 
 _process: Final = os.getpid()
-"""A pool's process that was not forked has another one, and other memory."""
+"""The pid of the process that imported this module. A pool process that was spawned, not forked, has a
+different value and does not share the worker's memory."""
 _answered: Final = memoryview(mmap.mmap(-1, 8 * _SLOTS)).cast("Q")
 _serials: Final = count(1)
 
 
 @cache
 def prepare(driver: str) -> None:
-    """Call it before the worker starts its pool, and checks whether it can run mingle and gossip."""
+    """Patches Celery's worker and connects the signal handlers. Call this before the worker starts its pool,
+    and before it checks whether it can run mingle and gossip."""
     patch_worker(driver)
     signals.task_received.connect(_on_received)
     signals.task_prerun.connect(_await_answer)
@@ -54,7 +58,8 @@ def _on_init(sender: Any, **_: Any) -> None:
 
 
 def _patience(request: Any, pool: Any) -> float:
-    """The wait counts for the task's time limits, so it takes at most a tenth of them."""
+    """Returns how long the task may wait for its acknowledgement to be confirmed. The wait counts against the
+    task's time limits, so it is at most a tenth of the shortest limit."""
     task, options = request.task, pool.options
     limits = (*request.time_limits, task.time_limit, task.soft_time_limit, *map(options.get, _POOL_LIMITS))
     return min([WAIT_SECONDS, *(float(limit) / 10 for limit in limits if limit)])
@@ -67,7 +72,8 @@ def _on_received(sender: Any, request: Any, **_: Any) -> None:
         if not request.task.acks_late:
             serial = next(_serials)
             request.delivery_info[_FIELD] = _process, serial, _patience(request, sender.pool)
-            on_accepted = partial(_on_accepted, ref(request), serial)  # A cycle would keep its body.
+            # A reference cycle would keep the body alive.
+            on_accepted = partial(_on_accepted, ref(request), serial)
             patch_request(request, "on_accepted", on_accepted)
 
 
@@ -76,7 +82,8 @@ def _on_accepted(reference: ref[Any], serial: int, pid: int, *more: Any) -> None
     if request is None:
         return
     channel, tag = request.message.channel, request.message.delivery_tag
-    if pid == os.getpid() and not channel.deliveries.holds(tag):  # Another process cannot be stopped.
+    # Raising only stops a task that runs in this process.
+    if pid == os.getpid() and not channel.deliveries.holds(tag):
         raise BrokerUnavailable(f"the task {request.id} has returned to its queue before it began")
     channel.deliveries.acknowledge(tag, partial(_note_answer, serial))
     type(request).on_accepted(request, pid, *more)

@@ -1,9 +1,9 @@
-"""A chord's state in the cluster, and which worker sends its body.
+"""Stores a chord's state in the cluster, and decides which worker sends the chord's body.
 
 A chord has four entries in the map of results, whose keys begin with the chord's key:
 
 - ``.header``: the ids of the header's tasks, nested as their groups are.
-- ``.added``: the same for tasks that ``Task.add_to_chord`` has added.
+- ``.added``: the ids of tasks that ``Task.add_to_chord`` has added.
 - ``.size``: how many tasks the header has; ``SENDING`` until the sender knows it, and ``DONE`` at the end.
 - ``.count``: how many distinct tasks have finished, in the low 32 bits. The high bits are random, and tell
   apart the runs of a chord that is sent again under the same id.
@@ -13,7 +13,7 @@ belong to an earlier task with the same id. The chord then gets its own copy of 
 
 A chord expires only if none of its tasks finishes for ``result_chord_expires``. To renew all its entries and
 results after each task would take quadratic time. So they live ``SLACK`` times as long, and a worker renews
-them when it counts a task and finds that the slack is used up.
+them when it counts a task and finds that this extra time is used up.
 
 A worker that finds the count complete locks the chord, sends the body, and only then marks the chord as done.
 So if it dies in between, the task's next run sends the body.
@@ -47,17 +47,17 @@ DONE_SECONDS: Final = 86_400.0
 SLACK: Final = 1.5
 SIZES_MAX: Final = 1024
 WINDOW: Final = 200
-"""Calls that are under way at a time."""
+"""The maximum number of calls to the cluster in progress at a time."""
 RUN: Final = 1 << 32
 
 Shape = list["str | Shape"]
 """Ids of tasks, with a list for each nested group."""
 Caller = Callable[..., Any]
-"""Calls a method with arguments and a ``timeout``, and repeats it after transient errors."""
+"""A function that calls a method with arguments and a ``timeout``, and retries after transient errors."""
 
 
 def shape_of(results: Iterable[Any]) -> Shape:
-    """Returns the ids of Celery's result objects."""
+    """Returns the ids of Celery's result objects, with a nested list for each group."""
     return [shape_of(one.results) if isinstance(one, ResultSet) else str(one.id) for one in results]
 
 
@@ -93,8 +93,8 @@ class Chords:
     def __init__(
         self, large: LargeMap, ask: Caller, store: Caller, ttl: float | None, task_key: Callable[[str], str]
     ) -> None:
-        """``ask`` makes the calls of the program that sends a chord, and ``store`` those of workers.
-        ``task_key`` returns the key of a task's own entry."""
+        """``ask`` wraps the cluster calls of the process that sends a chord, and ``store`` wraps those of
+        workers. ``task_key`` returns the key of a task's own entry."""
         self._large: Final = large
         self._entries: Final = large.map
         self._ask: Final = ask
@@ -102,8 +102,8 @@ class Chords:
         self._ttl: Final = with_slack(ttl)
         self._task_key: Final = task_key
         self._known: Final[dict[tuple[str, int], tuple[int, float]]] = {}
-        """By key and run: a chord's size, and when to renew it, on the monotonic clock. A chord only grows,
-        so until then a count below that size needs no read."""
+        """By chord key and run: the chord's size, and the monotonic time at which to renew the chord. A chord
+        only grows, so until that time a count below the cached size needs no read."""
 
     def begin(self, key: str, header: Shape) -> None:
         """Stores a chord before its first task is sent. A chord that is sent again counts from zero."""
@@ -129,15 +129,16 @@ class Chords:
         return self._ask(self._entries.get, f"{key}.size") not in (None, DONE)
 
     def places(self, key: str, run: int) -> list[Callable[[str], str]]:
-        """Returns functions from a task's id to a key that may hold its result. The first result counts."""
+        """Returns functions that map a task's id to a key that may hold its result, in order of
+        precedence."""
         own = self._task_key
         return [partial(copy_key, key, run), partial(ignored_key, key), own, partial(forgotten_key, key)]
 
     def keep_copy(self, key: str, task_id: str, store: Callable[[str], object]) -> None:
         """Lets ``store`` put a task's result under its :func:`copy_key`, unless the task is counted already.
         Call :meth:`count` afterwards."""
-        # Only counting tells whether the task is new, and by then the copy must exist. The lock hides the
-        # copy of a repeated task from the body.
+        # Only counting reveals whether the task has run before, and the copy must exist by then. The lock
+        # keeps the chord's body from seeing the copy of a task that ran twice.
         with self._locked(key):
             run = (self._read(key, "count")[0] or 0) // RUN
             own = copy_key(key, run, task_id)
@@ -147,7 +148,7 @@ class Chords:
                     self._store(self._large.remove, own)
 
     def _was_counted(self, key: str, task_id: str) -> bool:
-        """Counts a task, and returns whether an earlier run of it has certainly done so."""
+        """Counts a task, and returns whether an earlier run of the task was certainly counted already."""
         attempts = 0
 
         def add(timeout: float | None) -> bool:
@@ -155,7 +156,7 @@ class Chords:
             attempts += 1
             return self._entries.add_once(f"{key}.count", task_id, ttl=self._ttl, timeout=timeout).is_new
 
-        # A failed attempt may have counted the task, so only the first one can tell.
+        # A failed attempt may have counted the task, so only a first attempt's answer is reliable.
         return not self._store(add) and attempts == 1
 
     def count(self, key: str, task_id: str, finish: Callable[[int, Shape | None], object]) -> None:
@@ -179,7 +180,8 @@ class Chords:
             self._finish(key, run, finish)
 
     def _keep_alive(self, key: str, run: int) -> float:
-        """Renews a chord if its slack is used up. Returns when to check again, on the monotonic clock."""
+        """Renews a chord's entries if they would expire sooner than ``result_chord_expires``. Returns when to
+        check again, on the monotonic clock."""
         now = time.monotonic()
         if (slack := self._slack(key)) <= 0:
             with self._locked(key):
@@ -188,7 +190,8 @@ class Chords:
         return now + slack
 
     def _slack(self, key: str) -> float:
-        """Returns the seconds until a chord must be renewed. Its header is its oldest entry."""
+        """Returns the seconds until a chord must be renewed, judged by its header, which is its oldest
+        entry."""
         if self._ttl is None:
             return math.inf
         left: float = self._store(self._entries.ttl, f"{key}.header") or 0.0
@@ -200,10 +203,11 @@ class Chords:
             ids = list(ids_in([*_unpack(header), *(added or [])]))
             results = [key_of(one) for key_of in self.places(key, run) for one in ids]
             self._store(self._extend, [f"{key}.size", f"{key}.count", f"{key}.added", *results])
-            self._store(self._extend, [f"{key}.header"])  # Last, so that another worker completes a renewal.
+            # Last, so that if this worker dies midway, another one repeats the renewal.
+            self._store(self._extend, [f"{key}.header"])
 
     def _extend(self, keys: list[str], timeout: float | None) -> None:
-        """Gives the chord's time to live to those of these entries that would expire earlier."""
+        """Raises the time to live of these entries to the chord's, if they would expire earlier."""
         each: Any = partial(call_each, self._large.client, WINDOW, timeout=timeout)
         found: dict[Any, Any] = self._entries.get_many(keys, timeout=timeout)
         lives = zip(found, each(self._entries.ttl, zip(found)), strict=True)
@@ -219,7 +223,8 @@ class Chords:
                 return
             shape = None if size is None or header is None else [*_unpack(header), *(added or [])]
             finish(run, shape)
-            # Replacing the count drops its members. A task that runs again later still finds the mark.
+            # Overwriting the count drops its set of counted task ids. A task that runs again later still
+            # finds the DONE mark.
             done = _entries(key, {"header": DONE, "added": None, "size": DONE, "count": 0})
             self._store(self._entries.put_many, done, ttl=self._ttl or DONE_SECONDS)
             if is_large(header):
@@ -228,7 +233,7 @@ class Chords:
                 self._remove_results(key, run, shape or [])
 
     def _remove_results(self, key: str, run: int, header: Shape) -> None:
-        """Removes the results that only a chord has, because they would never expire."""
+        """Removes the results that were stored only for this chord, because they would never expire."""
         places = [key_of for key_of in self.places(key, run) if key_of is not self._task_key]
         keys = [key_of(one) for key_of in places for one in ids_in(header)]
         for one in self._store(self._entries.get_many, keys):
@@ -262,7 +267,8 @@ def _unpack(packed: bytes) -> Shape:
 
 
 def guard_chord_task(request: Any, **_: Any) -> None:
-    """Counts a task whose process dies after it has stored its result. Receives the signal ``task_received``.
+    """Makes sure that a chord's task is counted even if its process dies after storing its result. Handles
+    the ``task_received`` signal.
 
     Celery does not run such a task again in two cases: if the worker outlives its pool process, and with
     ``worker_deduplicate_successful_tasks``. The chord would never end, so the main process counts the task.
@@ -274,7 +280,7 @@ def guard_chord_task(request: Any, **_: Any) -> None:
     report = request.on_failure
 
     def on_failure(exc_info: Any, send_failed_event: bool = True, return_ok: bool = False) -> Any:
-        if not return_ok:  # Otherwise the pool process lives, and has counted the task.
+        if not return_ok:  # Otherwise the pool process is alive, and has counted the task.
             _count(request, is_skipped=False)
         return report(exc_info, send_failed_event, return_ok)
 
@@ -285,5 +291,5 @@ def _count(request: Any, *, is_skipped: bool) -> None:
     context = Context(id=request.id, group=request.group, chord=request.chord)
     try:
         request.task.backend.count_if_succeeded(context, is_skipped=is_skipped)
-    except (QuorateError, TimeoutError):  # They would end the worker's main loop.
+    except (QuorateError, TimeoutError):  # These errors would end the worker's main loop.
         logger.exception("cannot count task %s, so chord %s may not finish", request.id, request.group)

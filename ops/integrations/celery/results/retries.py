@@ -1,4 +1,4 @@
-"""Repeats the backend's calls after errors that pass, such as a lost session or a full disk."""
+"""Retries the result backend's calls after transient errors, such as a lost session or a full disk."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ logger: Final = logging.getLogger("quorate.celery.results")
 
 
 class BackendDown(ClusterDown, WaitTimeout):
-    """The cluster is down. It is Celery's TimeoutError, too, since ``get`` of a chain may raise it."""
+    """The cluster is down. This error also derives from Celery's TimeoutError, since ``get`` on a chain may
+    raise it."""
 
 
 def is_transient(error: BaseException) -> bool:

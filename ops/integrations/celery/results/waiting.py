@@ -1,4 +1,4 @@
-"""Follows the entries of the tasks that one call waits for, and no others."""
+"""Watches the result entries of only those tasks that one call waits for."""
 
 from __future__ import annotations
 
@@ -17,19 +17,20 @@ from quorate.router.blocking.handles_generated import Client, Map
 from quorate.router.blocking.remote import Watch
 
 PAUSE_SECONDS: Final = 0.5
-"""After a read or a watch has failed, no new one starts for this long."""
+"""After a read or a watch has failed, no new read or watch starts for this many seconds."""
 
 Found = list[tuple[str, Any]]
-"""Keys with their values."""
+"""A list of (key, value) pairs."""
 
 
 class KeyFollower:
-    """Reports the values of keys until the caller says that a key is :meth:`finished`.
+    """Reports the values of keys until the caller marks each key as finished, with :meth:`finished`.
 
     It reads all keys once. Then it watches the first ``window`` unfinished ones, and moves on as they finish.
     It reads keys in a batch before it watches them, so a finished task costs no watch.
 
-    Only the caller's thread changes this object. The client's thread puts steps into the inbox."""
+    Only the caller's thread changes this object. The client's thread puts callbacks (steps) into the inbox,
+    and the caller's thread runs them."""
 
     def __init__(self, client: Client, entries: Map, keys: Iterable[str], window: int) -> None:
         self._client: Final = client
@@ -42,8 +43,9 @@ class KeyFollower:
         self._reported: Final[dict[str, Any]] = {}
         self._reading: Future[Any] | None = None
         self._read_ahead = len(self._unwatched)
-        """How many more keys the next read takes than the window has room for. It grows while reads find
-        finished tasks, so that a caller who is behind the workers catches up in few round trips."""
+        """How many keys the next read fetches beyond those that fit in the watch window. This grows while
+        reads find finished tasks, so that a caller that lags behind the workers catches up in few round
+        trips."""
         self._paused_until = 0.0
         self.has_read = False
         """Whether the cluster has answered the first read."""
@@ -60,8 +62,8 @@ class KeyFollower:
         self._unwatch(key)
 
     def changes(self, seconds: float) -> Iterator[tuple[str, Any]]:
-        """Waits at most ``seconds`` for the next step, and yields the new values that it brings, if any.
-        Raises a ``QuorateError`` that a retry cannot overcome."""
+        """Waits at most ``seconds`` for the next read or watch to report, and yields the keys and values that
+        changed, if any. Raises any ``QuorateError`` that a retry cannot overcome."""
         pause = self._paused_until - time.monotonic()
         if pause <= 0:
             self._read_next()
@@ -70,7 +72,7 @@ class KeyFollower:
         except Empty:
             return
         for key, value in step():
-            # A watch begins with the value that the read before it has found.
+            # Skip duplicates: a watch starts with the value that the preceding read already found.
             if key in self._unfinished and self._reported.get(key) != value:
                 self._reported[key] = value
                 yield key, value
@@ -92,7 +94,7 @@ class KeyFollower:
             self._unwatched.extendleft(reversed(keys))
             return []
         self.has_read = True
-        # A step of its own, because the caller first says which of these keys are finished.
+        # Start the watches in a later step, after the caller has marked which of these keys are finished.
         self._inbox.put(partial(self._watch, keys))
         return list(reading.result().items())
 
@@ -139,7 +141,8 @@ class KeyFollower:
         future.add_done_callback(lambda done: self._inbox.put(partial(step, done)))
 
     def _has_failed(self, future: Future[Any]) -> bool:
-        """Returns whether a call has to be repeated. Raises its error if that would not help."""
+        """Returns whether the call failed and must be retried, and if so starts a pause. Raises the call's
+        error if a retry would not help."""
         error = future.exception()
         if error is None:
             return False
