@@ -41,10 +41,12 @@ class Servers:
             gateway = _etcd_api(parts, self.measured, namespace)
             self.gateways.append(gateway)
             self.by_endpoint[Endpoint("--etcd", address)] = gateway
-            self.measured.etcd[address_text(address)] = gateway.counts  # A gateway reads ``measured``, too.
+            # Added afterwards, because a gateway itself needs ``measured`` to be built.
+            self.measured.etcd[address_text(address)] = gateway.counts
             self.measured.etcd_alarms[address_text(address)] = gateway.alarms
         self.grpc_ports: Final = [gateway.port for gateway in self.gateways]
-        """The HTTP/2 servers below both APIs. A node that stops lets them finish their calls."""
+        """The HTTP/2 servers of the etcd API and the gRPC API. A stopping node lets them finish their
+        calls."""
         if grpc is not None:
             self.by_endpoint[Endpoint("--grpc", config.grpc)] = grpc
             self.grpc_ports.append(grpc.port)
@@ -102,7 +104,8 @@ def _http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, 
         )
         yield Endpoint("--admin", config.admin), admin
     if config.health is not None:
-        # Never TLS: it only tells whether the node serves, to probes that have no certificate.
+        # The health port never uses TLS: probes have no certificate, and the port only reveals whether the
+        # node serves.
         health = HttpPort(node, host_names(*names, config.health[0]), only_health=True)
         yield Endpoint("--health", config.health), health
 

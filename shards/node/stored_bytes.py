@@ -3,7 +3,7 @@
 It reads the rows in the store, a slice at a time, and only those of partitions that have changed since their
 last count. It counts the current content, so a row of the history counts only if it holds a current value.
 
-Each namespace has its own line of partitions, and the lines take turns slice by slice. So a large namespace
+Each namespace has its own queue of partitions, and the queues take turns slice by slice. So a large namespace
 does not delay the count of a small one.
 """
 
@@ -44,8 +44,8 @@ _WITHOUT_EVENTS: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(("kv", "etcd"), (LEASES,)),
     "log": (CONSUMERS,),
 }
-"""The large types, each with its tables that grow without an event. Their other rows are read again only
-after an event. A type that is missing here is read whole at each count."""
+"""For each primitive type that can be large: its tables that can grow without a watch event. Its other rows
+are read again only after an event. A type that is missing here is read in full at each count."""
 
 
 class _Count(NamedTuple):
@@ -66,7 +66,8 @@ class _Count(NamedTuple):
 
 
 _Line = dict[bytes, tuple[GroupId, float]]
-"""The targets to count, in order, each with its group and the time at which it became due."""
+"""The partitions to count, in order, keyed by their ``layout.TARGET``. Each has its group and the time at
+which it became due."""
 
 
 class StoredBytes:
@@ -83,7 +84,7 @@ class StoredBytes:
         self._asked: Final[dict[bytes, float]] = {}
         """When the leader of group 0 last asked for each partition."""
         self._due: Final[dict[bytes, _Line]] = {}
-        """The line of each target that waits for a count."""
+        """For each partition that waits for a count, by its target: the queue in which it waits."""
         self._new_lines: list[_Line] = []
         self._turn: Final = trio.StrictFIFOLock()
         self._is_due = trio.Event()
@@ -123,8 +124,9 @@ class StoredBytes:
         }
 
     def _schedule(self, led: list[tuple[bytes, GroupId]], now: float) -> None:
-        """Adds the partitions that may have changed to their namespace's line. A request does not name the
-        namespace, so that is the line in which any of them still waits."""
+        """Adds the partitions that may have changed to their namespace's queue. A request does not name its
+        namespace, so this uses the queue in which any of the partitions still waits, or else starts a new
+        queue."""
         running = next((self._due[target] for target, _ in led if target in self._due), None)
         line: _Line = {} if running is None else running
         for target, group in led:
@@ -173,7 +175,8 @@ class StoredBytes:
             await trio.lowlevel.checkpoint()
 
     async def _pause(self) -> None:
-        """Lets the other lines read a slice each. Together they read no faster than one would."""
+        """Pauses between two slices, and lets each other queue read a slice. The pauses run one at a time, so
+        all queues together read no faster than a single one."""
         async with self._turn:
             await trio.sleep(PAUSE_S)
 

@@ -23,14 +23,15 @@ _CONVERTING: Final = (Op.CALL, Op.UPGRADE, Op.RETRY)
 
 
 class Conversions:
-    """Tries the conversions of one group's state machines."""
+    """Does a trial run of each version conversion of one group's state machines, to refuse those that are too
+    slow."""
 
     __slots__ = ("_passed", "_revision")
 
     def __init__(self) -> None:
         self._passed: Final[set[tuple[PrimitiveId, int]]] = set()
-        """The state machines and versions that passed at ``_revision``. Many commands may arrive before the
-        first is applied."""
+        """The (state machine, version) pairs whose trial run passed at ``_revision``. They are cached because
+        many commands may arrive before the first is applied."""
         self._revision = 0
 
     def check(self, applier: Applier, request: Command | CommandBatch, running: int) -> None:

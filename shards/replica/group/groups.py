@@ -1,6 +1,6 @@
 """The groups that have a replica on this node, and which of them have something to do.
 
-Code that looks at many groups in each round uses ``awake``, since thousands may be quiesced.
+Code that iterates over groups in each round uses ``awake``, since thousands of groups may be quiesced.
 """
 
 from __future__ import annotations

@@ -57,8 +57,8 @@ class Leadership:
         return encode_answer(Code.NOT_LEADER, 0, b"" if node is None or self.leads else U32.pack(node))
 
     def transfer(self, node: NodeId) -> bool:
-        """Begins to transfer the leadership to a voter's node. False if the replica here does not lead, or if
-        that voter lacks too many entries."""
+        """Begins to transfer the leadership to the voter on ``node``. Returns False if the local replica does
+        not lead, or if that voter lacks too many entries."""
         replica = self._replica
         for member, replica_node in self.nodes.items():
             if replica_node == node and self.term and replica.is_up_to_date(member, TRANSFER_LAG_ENTRIES):

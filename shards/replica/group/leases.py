@@ -9,7 +9,7 @@ compared. Yet the holder's deadline always comes before another client can get t
    leader counts from when that keepalive *arrived*, which is later.
 2. The leader confirms a keepalive only after a ReadIndex round that began after its arrival (``reads.py``).
    So any successor is elected after that arrival, and a successor restarts all leases at its election.
-3. Once the leader has proposed EXPIRE, it confirms the lease no more. A successor may inherit that record,
+3. Once the leader has proposed EXPIRE, it no longer confirms the lease. A successor may inherit that record,
    but a ReadIndex round makes it apply all inherited entries before it confirms anything.
 
 For example, with a timeout of 10 s, a keepalive leaves at 0 s, arrives at 0.3 s and is confirmed. Then the
@@ -25,7 +25,7 @@ At the leader a lease is in one of three states:
   leadership, and the session would then live on.
 
 The trap is to confirm at once, as a leader could from its own memory. A deposed leader that has not noticed
-would go on confirming, while its successor hears no keepalive, ends the session and grants the lock again.
+would keep confirming, while its successor hears no keepalive, ends the session and grants the lock again.
 A slot move has the same trap, with the target group as the successor: see ``Reads._serve_confirm``.
 """
 
@@ -91,7 +91,8 @@ class LeaderLeases:
 
     def deposed(self) -> None:
         """Forgets all leases, when the leadership is lost."""
-        self.inherits_dead = False  # Clients of this run may have registered.
+        # From now on, the stored sessions may include those of live clients from this run.
+        self.inherits_dead = False
         self._heard.clear()
         self._expiring.clear()
         self._closing.clear()

@@ -1,8 +1,8 @@
 """Linearizable reads of one group, from arrival to answer.
 
-One ReadIndex round serves all reads that wait when it begins (thesis, section 6.4). Keepalives are served in
-the same way: a lease is confirmed from applied state, after a round that began when the keepalive had
-arrived.
+One ReadIndex round serves all reads that wait when it begins (Ongaro's Raft thesis, section 6.4). Keepalives
+are served in the same way: a lease is confirmed from applied state, after a round that began when the
+keepalive had arrived.
 """
 
 from __future__ import annotations

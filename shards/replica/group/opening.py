@@ -4,8 +4,8 @@ When a request names a partition that the group does not know, the leader looks 
 that owns its name, with a linearizable read. Then it logs an OPEN record with the revision that it had at the
 lookup. The record is refused if a deletion was logged in between. So a deleted partition never opens again.
 
-Meanwhile the request waits in a *line*. A session's commands in one slot share a line, because they must stay
-in order. The queries for one partition share another. No line holds back any other.
+Meanwhile the request waits in a queue. A session's commands in one slot share a queue, because they must stay
+in order. The queries for one partition share another. No queue holds back any other.
 
 If the name's group has no leader, any of its replicas may answer, since an id's type and configuration never
 change. That replica may have missed the deletion. But a deletion is logged in the slot of every partition,
@@ -39,18 +39,20 @@ PARKED_MAX: Final = 8192
 Place = tuple[int, PrimitiveId, int]
 """A partition: its slot, its primitive and its number."""
 Line = tuple[int, bytes]
-"""A slot, with a session's id for commands or with the partition for queries."""
+"""Identifies a queue of requests that wait for a partition to open: the slot, with the session's id for
+commands or the encoded partition for queries."""
 
 
 def line_of(asked: Command | CommandBatch | Query) -> Line:
-    """Returns the line in which a request waits for a partition to open."""
+    """Returns the key of the queue in which a request waits for a partition to open."""
     if isinstance(asked, Query):
         return asked.slot, asked.primitive.to_bytes() + asked.partition.to_bytes(2, "big")
     return asked.slot, asked.session_id
 
 
 def name_unreachable(group: int) -> str:
-    """The text for a request that needs ``group`` only because the name of its primitive is there."""
+    """Returns the error text for a request that fails because ``group``, which stores its primitive's name,
+    does not answer."""
     return f"group {group}, which has the name of a primitive, does not answer"
 
 
@@ -80,7 +82,7 @@ class _Opening:
         self.lookup = lookup
         self.attempts = 0
         self.lines: Final[list[Line]] = []
-        """The lines whose first request waits for this partition."""
+        """The queues whose first request waits for this partition."""
 
 
 class Openings:
@@ -92,11 +94,11 @@ class Openings:
 
     def __init__(self) -> None:
         self.parked: dict[Line, deque[tuple[Origin, bytes]]] = {}
-        """The requests that wait for a partition to open, by line, as (origin, encoded request). Callers must
-        not modify the dict."""
+        """The requests that wait for a partition to open, by queue, as (origin, encoded request). Callers
+        must not modify the dict."""
         self.refusals: Final[dict[PrimitiveId, bytes]] = {}
         """The encoded refusal for each primitive whose last lookup has failed. Queries get it at once, so
-        that their retries cannot take the room of all other requests."""
+        that their retries cannot fill up the queues and crowd out other requests."""
         self._openings: dict[Place, _Opening] = {}
         self._proposed: Final[dict[int, Place]] = {}
         """The partitions whose OPEN record has no answer yet, by the number of the request."""
@@ -135,8 +137,9 @@ class Openings:
         return asked
 
     def park(self, line: Line, origin: Origin, data: bytes, needed: Place | None) -> bool:
-        """Queues the encoded request ``data`` in its line. A new line waits for the partition ``needed``, for
-        which :meth:`ask` was called. Returns False, without queuing it, if too many requests wait already."""
+        """Queues the encoded request ``data`` under the key ``line``. A new queue waits for the partition
+        ``needed``, for which :meth:`ask` was called. Returns False, without queuing the request, if too many
+        requests wait already."""
         if self._parked_count >= PARKED_MAX:
             return False
         if needed is not None and line not in self.parked:
@@ -147,19 +150,20 @@ class Openings:
         return True
 
     def park_again(self, line: Line, waited: deque[tuple[Origin, bytes]]) -> None:
-        """Puts the requests ``waited`` back at the end of their line. They have waited for one partition to
-        open, and must wait again because an earlier request needs another one."""
+        """Puts the requests ``waited`` back at the end of their queue. They have waited for one partition to
+        open, and must wait again because an earlier request needs another partition."""
         self.parked[line].extend(waited)
         self._parked_count += len(waited)
 
     def ask(self, lookup: PartitionLookup) -> None:
-        """Queues a catalog lookup for the type and configuration of a partition, unless one is under way."""
+        """Queues a catalog lookup for the type and configuration of a partition, unless one is in
+        progress."""
         if lookup.place not in self._openings:
             self._openings[lookup.place] = _Opening(lookup)
             self.lookups.append(lookup)
 
     def asking(self, place: Place) -> PartitionLookup | None:
-        """The catalog lookup that is under way to open a partition; None if there is none."""
+        """Returns the catalog lookup that is in progress to open a partition, or None if there is none."""
         opening = self._openings.get(place)
         return None if opening is None else opening.lookup
 
@@ -200,7 +204,7 @@ class Openings:
         self._gone[lookup.place] = None
 
     def release(self, place: Place) -> list[tuple[Line, deque[tuple[Origin, bytes]]]]:
-        """Ends the catalog lookup for a partition. Returns the lines that waited for the partition to open,
+        """Ends the catalog lookup for a partition. Returns the queues that waited for the partition to open,
         each with its requests in order of arrival."""
         opening = self._openings.pop(place, None)
         lines = [] if opening is None else [(line, self.parked.pop(line)) for line in opening.lines]
@@ -208,7 +212,8 @@ class Openings:
         return lines
 
     def release_slots(self, slots: Collection[int]) -> list[tuple[Line, deque[tuple[Origin, bytes]]]]:
-        """Like :meth:`release`, for all partitions in ``slots``."""
+        """Ends the catalog lookups for all partitions in ``slots``. Returns the queues that waited for them,
+        each with its requests in order of arrival."""
         places = [place for place in self._openings if place[0] in slots]
         return [released for place in places for released in self.release(place)]
 

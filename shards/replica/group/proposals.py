@@ -8,10 +8,11 @@ An entry waits for all earlier ones, however slow the links are. So while much i
 stay in the queue, and small ones of other clients enter the log before them.
 
 A command with a deferred reply, such as a lock that must wait, is kept by its session's number, its slot and
-its sequence. A client that repeats such a command over another connection or node no longer knows the first
-copy, and copies may arrive in any order: a node that was paused may forward an old one only now. So the reply
-goes to every route by which a copy came, and to the last copy of each. A queue's TAKE loses a route when that
-connection ends, so that the leader knows whether the element has gone anywhere (see ``undelivered.py``).
+its sequence. A client that repeats such a command over another connection or node no longer waits for the
+reply to the first copy, and copies may arrive in any order: a node that was paused may forward an old one
+only now. So the reply goes to every route by which a copy came, and to the last copy of each. A queue's TAKE
+loses a route when that connection ends, so that the leader knows whether the element was sent to any client
+(see ``undelivered.py``).
 """
 
 from __future__ import annotations
@@ -97,7 +98,8 @@ class Waiters:
 
     def note_run(self, proposed_us: int, run_us: int) -> None:
         """Records, for latency metrics, that users' state machines ran for ``run_us`` before the entries of
-        the round ``proposed_us``. A round reads the clock only once, so that would count as the sync."""
+        the round ``proposed_us``. A round reads the clock only once, so this time would otherwise be counted
+        as part of the sync."""
         for entry in self._entries.values():
             if entry.proposed_us == proposed_us:
                 entry.run_us = run_us
@@ -335,7 +337,7 @@ class Proposals:
             size = count = commands = 0
             is_tied = False
             for data, record, origin in queue:
-                if type(record) is Move:  # It needs an entry of its own.
+                if type(record) is Move:  # A step of a slot move needs an entry of its own.
                     commands = ENTRY_COMMANDS_MAX
                 commands += len(record.bodies) if type(record) is CommandBatch else 1
                 is_full = commands > ENTRY_COMMANDS_MAX or size + len(data) > ENTRY_BYTES_MAX

@@ -7,13 +7,14 @@ from typing import Final, NamedTuple
 _OVERHEAD_COPIES: Final = 3
 _OVERHEAD_RESERVES: Final = 2
 """Besides its own size, a copy needs working space, up to twice the reserve. For a while its bytes are also
-in the Raft log and the write-ahead log. And it sets off compactions, which write the store's other tables
-anew before they delete them; all that run at a time fit into one reserve."""
+in the Raft log and the write-ahead log. It also triggers compactions, which rewrite the store's other tables
+before they delete the old ones; the compactions that run at the same time fit into one reserve."""
 _MARGIN_DIVISOR: Final = 4
-"""A running copy ends this part of the reserve short of it, since the node notices only after a delay."""
+"""A running copy is stopped while ``reserve // _MARGIN_DIVISOR`` bytes are still free above the reserve,
+because the node notices a shortage only after a delay."""
 _UNKNOWN_DIVISOR: Final = 16
-"""A replica of unknown size counts as this part of the reserve. That covers a small group, which
-arrives without a claim."""
+"""A replica of unknown size is assumed to take ``reserve // _UNKNOWN_DIVISOR`` bytes. That covers a small
+group, which is copied without first claiming disk space."""
 
 
 class Room(NamedTuple):
@@ -27,8 +28,9 @@ class Room(NamedTuple):
     """The size of the store's tables."""
 
     def size_here(self, size: int, compressed: int) -> int:
-        """The space that rows take on this disk. The store compresses only its older tables, so up to a
-        reserve of them is there in full ``size``."""
+        """Returns the space that rows of raw size ``size`` and compressed size ``compressed`` will take on
+        this disk. The store compresses only its older tables, so up to one reserve of the rows stays
+        uncompressed."""
         return min(size, compressed + self.reserve)
 
     def lacks(self, size: int) -> int:
@@ -37,11 +39,11 @@ class Room(NamedTuple):
         return max(0, size + min(working, _OVERHEAD_RESERVES * self.reserve) - self.spare)
 
     def lacks_for_replica(self, size: int, incoming: int = 0) -> int:
-        """Like :meth:`lacks`, for a new replica whose ``size`` is 0 if it is not known. ``incoming`` other
-        replicas are on their way to the disk."""
+        """Returns how many more free bytes the disk needs for a new replica, whose ``size`` is 0 if it is not
+        known. ``incoming`` is the number of other replicas that are being copied to this disk."""
         unknown = self.reserve // _UNKNOWN_DIVISOR
         return self.lacks(max(size, unknown) + incoming * unknown)
 
     def lets_finish(self, size: int, left: int) -> bool:
-        """Whether a running copy of ``size`` bytes may go on, if ``left`` bytes have yet to arrive."""
+        """Whether a running copy of ``size`` bytes may continue, if ``left`` bytes have yet to arrive."""
         return left + min(size + self.stored, self.reserve // _MARGIN_DIVISOR) <= self.spare

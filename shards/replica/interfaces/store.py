@@ -10,7 +10,7 @@ from quorate.raftgroup.types import Entry, HardState, Index, LogReader, Membersh
 
 
 class StoreFailed(Exception):
-    """The store cannot write or sync. The node stops, since it could no longer keep its promises."""
+    """The store cannot write or sync. The node stops, since it can no longer guarantee durability."""
 
 
 class StoreFull(StoreFailed):

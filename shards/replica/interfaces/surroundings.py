@@ -46,7 +46,7 @@ class Usage(Protocol):
         """The CPU time that the process has used."""
 
     def queued_ms(self) -> int:
-        """How long the calling thread has waited for a CPU in all; 0 if the system does not tell."""
+        """The total time that the calling thread has waited for a CPU; 0 if the system does not report it."""
 
     def describe(self, groups: int) -> ResourceUse:
         """Returns the process's resource usage, as a dict of plain values. ``groups`` is the number of
@@ -73,9 +73,9 @@ class Disk:
         self.shortage = Shortage.NONE
         """How short of space this node's disk is, as a constant of :class:`Shortage`."""
         self.room: Room | None = None
-        """The free space at the last look; None if the disk has no limit."""
+        """The disk's free space at the last check; None if the disk has no limit."""
         self.wants_room = False
-        """Whether a copy has lately found too little room."""
+        """Whether a snapshot or slot move has recently found too little free space on this disk."""
         self.is_full = False
         """Whether the shortage has lasted so long that no other node will take over this node's groups.
         Clients are then told that the disk is full."""
@@ -96,7 +96,7 @@ class Process(Protocol):
         """The CPU time that the process has used."""
 
     def queued_ms(self) -> int:
-        """How long the calling thread has waited for a CPU in all; 0 if the system does not tell."""
+        """The total time that the calling thread has waited for a CPU; 0 if the system does not report it."""
 
     def report(self) -> dict[str, Any]:
         """Returns this node's part of a support bundle, the diagnostic data that an operator collects for a

@@ -216,8 +216,8 @@ class Outbox:
         self._early_min = self._answers_early * max(1, parts)
 
     def answer_early(self) -> None:
-        """Sends the answers collected so far if they are many, so that their clients can go on while the
-        round continues."""
+        """Sends the answers collected so far if they are many, so that their clients can proceed while the
+        round is still running."""
         if self._answer_count >= self._early_min and self.send is not None:
             self.counts.settle()
             self.send(Effects(clients=self._take_answers()))
