@@ -1,6 +1,7 @@
 """Consensus for one group, pure and synchronous: no clock, socket, disk or global randomness.
 
-``ordering.py`` has what a host asks of a protocol. ``replica.py`` is Raft, as in Diego Ongaro's thesis,
-"Consensus: Bridging Theory and Practice" (2014); ``docs/develop/design-notes.md`` lists the differences.
-``nopaxos/`` is the other protocol. A replica's *host* is its driver: the code that does its I/O.
+``ordering.py`` defines the interface between a host and a consensus protocol. ``replica.py`` is Raft, as in
+Diego Ongaro's thesis, "Consensus: Bridging Theory and Practice" (2014); ``docs/develop/design-notes.md``
+lists the differences. ``nopaxos/`` is the other protocol. A replica's *host* is its driver: the code that
+does its I/O.
 """

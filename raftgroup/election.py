@@ -1,7 +1,7 @@
 """Elections with PreVote and CheckQuorum (thesis, sections 3.4, 4.2.3, 6.2 and 9.6).
 
 A voter's refusal shows that the votes are split or that the candidate's log is behind, so the candidate asks
-for pre-votes again soon. Votes for an earlier start of the candidate's process do not count.
+for pre-votes again soon. Votes that the candidate requested before its process restarted do not count.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from quorate.raftgroup.state import State, become_follower, enter_term
 from quorate.raftgroup.types import NOBODY, Message, MessageKind, Role, Term
 
 RETRY_TICKS: Final = (2, 7)
-"""Ticks until a candidate tries again after a voter has refused it."""
+"""The range of ticks after which a candidate tries again when a voter has refused it."""
 
 
 def tick_leader(s: State, number: int | None) -> None:
@@ -203,8 +203,9 @@ def _tell_removal(s: State, m: Message) -> None:
 
 
 def on_vote(s: State, m: Message) -> None:
-    """Votes once in a term, for a candidate with a log at least as complete as its own. A learner votes too
-    when asked: the candidate may know of its promotion earlier."""
+    """Handles a vote request. A replica votes once per term, for a candidate whose log is at least as
+    complete as its own. A learner also votes when asked, because the candidate may learn of the learner's
+    promotion before the learner does."""
     granted = (s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)) and _up_to_date(s, m)
     if granted:
         if s.role == Role.PRE_CANDIDATE:
@@ -216,7 +217,8 @@ def on_vote(s: State, m: Message) -> None:
 
 
 def _up_to_date(s: State, m: Message) -> bool:
-    """Whether the candidate's log is at least as complete as this one (thesis, section 3.6.1)."""
+    """Returns whether the candidate's log is at least as complete as this replica's log (thesis, section
+    3.6.1). If not, also sets ``is_ahead``."""
     if (m.log_term, m.index) >= (s.log.last_term, s.log.last):
         return True
     s.is_ahead = True
@@ -225,7 +227,8 @@ def _up_to_date(s: State, m: Message) -> bool:
 
 def on_pre_vote_reply(s: State, m: Message) -> None:
     """Starts an election once a quorum would vote for this replica."""
-    # See `_tell_removal`. The term shows that the committed entry is the one in this log.
+    # A voter that was removed includes a committed entry in its refusal (see ``_tell_removal``). If the term
+    # matches, this log has the same entry, so it is committed.
     if m.commit > s.commit and s.log.term(m.commit) == m.log_term:
         s.commit = m.commit
     if s.role != Role.PRE_CANDIDATE or not (m.reject or m.term == s.term + 1):
@@ -245,8 +248,8 @@ def on_vote_reply(s: State, m: Message) -> None:
     if s.candidacy != s.term:
         return
     if not m.reject:
-        # The vote request left after a sync, so the term is durable. A refusal proves nothing: it may answer
-        # a request of an earlier term.
+        # The vote request was sent after a sync, so the term is durable. A refusal proves nothing: it may
+        # answer a request of an earlier term.
         s.term_unsynced = False
     s.votes[m.sender] = not m.reject
     result = joint_vote(s.membership, s.votes)
@@ -284,9 +287,9 @@ def on_applied_all(s: State) -> None:
 def accept_term(s: State, m: Message) -> bool:
     """Applies Raft's rules for a message whose term differs from this replica's. A message of an older term
     is rejected. A newer term makes this replica a follower in that term, except for pre-votes, and for vote
-    requests while the leader is alive. Returns whether the caller should go on to process the message."""
+    requests while the leader is alive. Returns whether the caller should process the message."""
     kind = m.kind
-    if kind == MessageKind.PRE_VOTE and m.reject:  # See `resign`.
+    if kind == MessageKind.PRE_VOTE and m.reject:  # The sender is resigning; see ``resign``.
         if m.sender == s.leader and m.term > s.term:
             forget_leader(s)
         return False

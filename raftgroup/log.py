@@ -8,7 +8,7 @@ from typing import Final
 from quorate.raftgroup.types import Entry, Index, InvariantViolation, LogReader, Term
 
 ENTRY_BYTES: Final = 64
-"""The bytes that each entry counts for in addition to its data, in all size limits."""
+"""The overhead that all size limits add to the size of each entry's data."""
 _OBJECT_BYTES: Final = 100
 """The approximate memory of an entry's Python objects, in addition to ``2 * ENTRY_BYTES``."""
 
@@ -16,7 +16,7 @@ _OBJECT_BYTES: Final = 100
 class Log:
     """A replica's log: the entries in the node's store, together with the newest entries in memory.
 
-    Memory has every entry from the index ``offset`` on. Entries below the index ``unwritten`` were given to
+    Memory holds every entry from the index ``offset`` on. Entries below the index ``unwritten`` were given to
     the driver for writing. They may leave memory once they can be read from the store, synced or not. So
     memory is freed even if a change of term makes the replica ignore a sync, and no entry is missing while
     the store delays a write.
@@ -45,8 +45,8 @@ class Log:
         """The index of the first entry in memory. Invariants: ``_tail[i].index == offset + i`` and
         ``offset + len(_tail) == last + 1``."""
         self.unwritten = self.offset
-        """The first entry that was not handed over for writing. Invariant:
-        ``offset <= unwritten <= last + 1``."""
+        """The index of the first entry that was not yet given to the driver for writing. Invariant: ``offset
+        <= unwritten <= last + 1``."""
         self.keeps_tail = False
         """Whether the tail must stay in memory. NOPaxos sets this while the store may still hold replaced
         entries with the same index and term."""
@@ -173,8 +173,8 @@ class Log:
         self.offset = Index(self.offset + drop)
 
     def last_not_above(self, term: Term, index: Index, floor: Index) -> Index:
-        """The last index between ``floor`` and ``index`` whose entry's term is at most ``term``, else
-        ``floor``.
+        """Returns the last index between ``floor`` and ``index`` whose entry's term is at most ``term``, or
+        ``floor`` if there is none.
 
         Terms never decrease along a log, so this is a binary search.
         """
@@ -183,7 +183,7 @@ class Log:
             middle = Index((low + high + 1) >> 1)
             middle_term = self.term(middle)
             if middle_term is None or middle_term <= term:
-                # A missing entry was cut from the log. So it was committed, and cannot conflict.
+                # A missing entry was removed by compaction. So it was committed, and cannot conflict.
                 low = middle
             else:
                 high = Index(middle - 1)

@@ -1,6 +1,8 @@
-"""The encoding of a membership: in log entries, beside the applied index, and in snapshots.
+"""Encodes and decodes memberships, which are stored in log entries, next to the applied index, and in
+snapshots.
 
-``incoming, outgoing, learners, learners_next``, each a count u16, then all their replica ids u64, big-endian.
+The format has the sizes of ``incoming``, ``outgoing``, ``learners`` and ``learners_next`` (u16 each), and
+then all their replica ids (u64 each), big-endian.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ def decode_membership(data: bytes) -> Membership:
 
 def leave_joint(membership: Membership) -> Membership:
     """Returns the membership that ends a joint consensus (thesis, section 4.3). It keeps only the new voters.
-    Its learners are the present learners, and the old voters that were to become learners."""
+    Its learners are the current learners, and the old voters that were to become learners."""
     return Membership(
         membership.incoming, learners=tuple(sorted({*membership.learners, *membership.learners_next}))
     )

@@ -1,13 +1,14 @@
 """Quiesced groups: if all replicas have the same log, and know it, they need neither ticks nor heartbeats.
 
-With each heartbeat to a member that has the whole log, committed, the leader names the log's last entry. The
-member then quiesces: it stops its election timer, and says so in its reply. Once all members have done so,
-the host stops ticking the leader as well. Any new entry wakes the group, since the log no longer ends there.
+If the whole log is committed and a member has all of it, the leader's heartbeat offers to quiesce by naming
+the log's last index. The member then quiesces: it stops its election timer, and says so in its reply. Once
+all members have done so, the host stops ticking the leader as well. Any new entry wakes the group, since the
+log no longer ends there.
 
 The members trust that the leader still leads. So their host must watch the leader's host, and call
-``Replica.leader_down`` or ``leader_silent`` when that is gone. A leader that steps down by itself campaigns
-again, or its successor makes itself known. A quiesced leader may have been deposed without noticing. It
-learns of that with the next entry or ReadIndex round, which needs a quorum as always.
+``Replica.leader_down`` or ``leader_silent`` when that host is gone. A leader that steps down by itself
+campaigns again, or its successor makes itself known. A quiesced leader may have been deposed without
+noticing. It learns of that with the next entry or ReadIndex round, which needs a quorum as always.
 
 Replicas of releases without quiescence ignore the offer, and their leader keeps ticking.
 """
@@ -23,7 +24,7 @@ from quorate.raftgroup.types import NOBODY, Index, ReplicaId, Role
 
 
 def may_follower_quiesce(s: State) -> bool:
-    """Whether this follower may stop its election timer: the leader has offered that, the log is fully
+    """Whether this follower may stop its election timer: the leader has offered to quiesce, the log is fully
     committed and has not grown since, and the leader still counts as alive."""
     return (
         s.quiesce_offer > 0

@@ -1,7 +1,7 @@
 """Majorities in a simple or a joint configuration (thesis, section 4.3).
 
-A joint configuration decides what the majorities of both halves decide. In a simple one the outgoing half is
-empty.
+In a joint configuration, a decision needs majorities of both the incoming and the outgoing half. In a simple
+configuration, the outgoing half is empty.
 """
 
 from __future__ import annotations

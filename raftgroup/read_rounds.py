@@ -24,7 +24,8 @@ class ReadRounds:
     def __init__(self) -> None:
         self._last_context = 0
         self.joining = 0
-        """The context of the round that reads may still join, or 0 if none has joined one."""
+        """The number (context) of the next ReadIndex round, which reads may still join; 0 if no read is
+        waiting."""
         self.rounds: list[tuple[int, Index]] = []
         """The (context, commit index at its beginning) of each unconfirmed round."""
         self.answered: list[ReadState] = []

@@ -82,12 +82,12 @@ class State(CommonState):
         """Whether this replica has refused a candidate with a less up-to-date log, and has known no leader
         since."""
         self.quick_prevotes = 0
-        """How often pre-votes may still be repeated at short intervals, because the leader is known to be
+        """How many more times pre-votes may be repeated at short intervals, because the leader is known to be
         down."""
 
         # Following.
         self.acknowledge = Index(0)
-        """The index that the next Ready acknowledges to the leader; 0: none."""
+        """The index that the next Ready acknowledges to the leader; 0 if there is nothing to acknowledge."""
 
         self.quiesce_offer = Index(0)
         """The leader's last index in its latest offer to quiesce; 0 if there is no offer. The offer holds

@@ -19,7 +19,7 @@ PORT: Final = 7400
 """The default port."""
 ADDRESSES_MAX: Final = 64
 ANY_IPV6: Final = ipaddress.IPv6Address("::")
-"""A server that listens here listens on all addresses of the host."""
+"""The IPv6 wildcard address. A server that binds to it listens on all addresses of the host."""
 _FILES: Final = ("ca", "cert", "key")
 _OPTIONS: Final = (*_FILES, "token_file")
 
@@ -33,7 +33,7 @@ class ClusterUrl:
     namespace: str
     """The namespace of names that are given without one. The default is empty."""
     tls: Tls | None = None
-    """The files that the URL names; None for a connection without TLS."""
+    """The TLS certificate and key files that the URL names; None for a connection without TLS."""
 
 
 def parse_url(url: str) -> ClusterUrl:
@@ -100,7 +100,8 @@ def _address(url: str, host: str) -> str:
 
 
 def _namespace(path: str) -> str:
-    """The whole path, without a slash at either end. The clients for Go and Java read it in the same way."""
+    """Returns the namespace in a URL's path: the whole path, without a slash at either end. The Go and Java
+    clients parse it in the same way."""
     try:
         return check_namespace(unquote(path.removeprefix("/").removesuffix("/")))
     except TooLarge as error:
@@ -116,9 +117,9 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def numeric_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """Returns the address that ``host`` spells, None if it is a name. Accepts all spellings that the system
-    accepts, which are more than :mod:`ipaddress` knows: ``0`` is 0.0.0.0 and ``127.1`` is 127.0.0.1. An IPv4
-    address within IPv6, such as ``::ffff:10.0.0.1``, becomes IPv4."""
+    """Parses ``host`` as an IP address. Returns None if it is a host name. Accepts all spellings that the
+    system accepts, which are more than :mod:`ipaddress` knows: ``0`` is 0.0.0.0 and ``127.1`` is 127.0.0.1.
+    An IPv4 address within IPv6, such as ``::ffff:10.0.0.1``, becomes IPv4."""
     try:
         if ":" not in host:
             return ipaddress.IPv4Address(socket.inet_aton(host))
@@ -129,8 +130,8 @@ def numeric_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address 
 
 
 def counted_host(host: str) -> str:
-    """The name under which connections from ``host`` are counted. A host usually has a whole /64
-    network of IPv6 addresses, so these count as one."""
+    """Returns the key under which connections from ``host`` are counted. A host usually has a whole /64
+    network of IPv6 addresses, so all addresses in such a network share one key."""
     if ":" not in host:
         return host
     address = numeric_address(host.partition("%")[0])

@@ -1,4 +1,4 @@
-"""Checks durations that users give, and converts them to the milliseconds of the wire."""
+"""Checks durations that users give, and converts them to milliseconds, the unit of the wire protocol."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, TypeAlias, overload
 from quorate.primitives.wire.limits import TTL_MS_MAX
 
 Duration: TypeAlias = float | timedelta
-"""Seconds, or a ``timedelta``."""
+"""A duration: a number of seconds, or a ``timedelta``."""
 
 
 @overload
@@ -17,7 +17,7 @@ def to_seconds(duration: Duration) -> float: ...
 @overload
 def to_seconds(duration: Duration | None) -> float | None: ...
 def to_seconds(duration: Any) -> Any:
-    """Converts a ``timedelta``. Anything else stays as it is, for the caller's checks."""
+    """Converts a ``timedelta`` to seconds. Returns any other value unchanged, for the caller to validate."""
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
@@ -25,7 +25,7 @@ def to_ttl_ms(ttl: Duration | None, what: str = "ttl") -> int:
     """Converts a time to live from seconds to milliseconds, rounding up. Returns 0 for None.
 
     Raises TypeError or ValueError unless ``ttl`` is a number above 0 and the result is at most
-    ``TTL_MS_MAX``. The message calls the argument ``what``.
+    ``TTL_MS_MAX``. ``what`` is the argument's name in the error message.
     """
     if ttl is None:
         return 0
@@ -40,8 +40,8 @@ def to_ttl_ms(ttl: Duration | None, what: str = "ttl") -> int:
 def to_ms(seconds: Duration, what: str) -> int:
     """Converts a duration from seconds to milliseconds, rounding up.
 
-    Raises TypeError or ValueError unless ``seconds`` is a number and the result is 0 to ``TTL_MS_MAX``. The
-    message calls the argument ``what``.
+    Raises TypeError or ValueError unless ``seconds`` is a number and the result is 0 to ``TTL_MS_MAX``.
+    ``what`` is the argument's name in the error message.
     """
     seconds = to_seconds(seconds)
     if type(seconds) is not int and type(seconds) is not float:

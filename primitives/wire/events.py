@@ -6,7 +6,8 @@ from typing import Final
 
 
 class EventKind:
-    """Kinds of events, in histories and on the wire. Never renumber. A machine's own kinds start at 16."""
+    """Kinds of events, in histories and on the wire. Never renumber. Kinds that are specific to one state
+    machine start at 16."""
 
     PUT: Final = 1
     """A key has a new value."""

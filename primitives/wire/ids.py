@@ -8,16 +8,16 @@ from typing import Final, NamedTuple, NewType
 GroupId = NewType("GroupId", int)
 """A Raft group; 0 is the system group. 32 bits, never reused."""
 NodeId = NewType("NodeId", int)
-"""A node of the cluster, from 1. Group 0 assigns it; 32 bits, never reused."""
+"""The id of a node of the cluster, starting at 1. Group 0 assigns it; 32 bits, never reused."""
 SlotId = NewType("SlotId", int)
-"""The unit of placement: 0 to ``SLOTS - 1``."""
+"""The id of a hash slot, the unit of placement: 0 to ``SLOTS - 1``."""
 Revision = NewType("Revision", int)
 """The number of commands that a group has applied, 63 bits. Comparable within a partition."""
 
 SLOTS: Final = 16384
 SYSTEM_GROUP: Final = GroupId(0)
 GROUP_SLOT: Final = SlotId(0xFFFF)
-"""Takes the place of the slot in rows that belong to the whole group. No key hashes to it."""
+"""The pseudo slot of rows that belong to the whole group and not to a slot. No key hashes to it."""
 
 _PRIMITIVE: Final = struct.Struct(">HQ")
 
@@ -40,7 +40,7 @@ class PrimitiveId(NamedTuple):
 
 
 CATALOG_ID: Final = PrimitiveId(SlotId(0), Revision(0))
-"""The id in commands for the catalog of a slot."""
+"""The primitive id that commands use to address the catalog of a slot."""
 
 
 RESERVE_MARK: Final = b"rsrv"

@@ -12,7 +12,8 @@ from quorate.primitives.wire.limits import INT_MAX
 
 _SIZES: Final = {24: 1, 25: 2, 26: 4, 27: 8}
 _LEAST: Final = {24: 24, 25: 1 << 8, 26: 1 << 16, 27: 1 << 32}
-"""For each form, the lowest argument that does not fit into a shorter form."""
+"""For each form (the low five bits of the first byte), the lowest argument that does not fit into a shorter
+form."""
 
 
 def encode_integer(number: int) -> bytes:

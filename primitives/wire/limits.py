@@ -7,54 +7,55 @@ from typing import Final
 NAME_BYTES_MAX: Final = 512
 KEY_BYTES_MAX: Final = 1024
 ENCODED_KEY_BYTES_MAX: Final = KEY_BYTES_MAX + 1
-"""The size of a key including its type byte."""
+"""The maximum size of a key, including its type byte."""
 VALUE_BYTES_MAX: Final = 1 << 20
-"""The total size of the values in one command."""
+"""The maximum total size of the values in one command."""
 REQUEST_BYTES_MAX: Final = 3 << 19
-"""The size of the body of a transaction or of a command for an etcd key space. Such a body holds keys as well
-as values."""
+"""The maximum size of the body of a transaction or of a command for an etcd key space. Such a body holds keys
+as well as values."""
 VALUE_DEPTH_MAX: Final = 16
 INT_MIN: Final = -(1 << 63)
 INT_MAX: Final = (1 << 63) - 1
 
 ARGUMENT_BYTES_MAX: Final = 16 * 1024
-"""The encoded arguments of one request, without values."""
+"""The maximum size of the encoded arguments of one request, without values."""
 ENVELOPE_BYTES_MAX: Final = 64 * 1024
-"""The CBOR that a server decodes in one frame."""
+"""The maximum size of the CBOR part of a frame, which the server decodes."""
 CLIENT_FRAME_BYTES_MAX: Final = REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
 BODY_BYTES_MAX: Final = CLIENT_FRAME_BYTES_MAX - 2 * ARGUMENT_BYTES_MAX
 """The largest request body that fits into a client's frame, whatever the size of its arguments."""
 NODE_FRAME_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
-"""A node's frames may be larger: an event may carry a value and the one that it replaced."""
+"""The maximum size of a frame that a node sends to a client. It exceeds the limit for clients, because an
+event may carry both a new and a previous value."""
 SHARED_FRAME_BYTES_MAX: Final = VALUE_BYTES_MAX + ENVELOPE_BYTES_MAX
-"""The size of a frame that holds several requests or answers. Older releases accept no larger one."""
+"""The maximum size of a frame that holds several requests or answers. Older releases reject larger frames."""
 PEER_FRAME_BYTES_MAX: Final = 8 << 20
 UNAUTHENTICATED_FRAME_BYTES_MAX: Final = 4 * 1024
 KEEPALIVE_LEASES_MAX: Final = 1000
-"""The number of leases in one keepalive."""
+"""The maximum number of leases in one keepalive."""
 
 BATCH_COMMANDS_MAX: Final = 64
-"""The number of commands in one batch."""
+"""The maximum number of commands in one batch."""
 BATCH_ANSWER_BYTES_MAX: Final = 32 * 1024
 """Once the answers of a batch exceed this size, its remaining commands are refused, so that the answers fit
 into a frame."""
 
 ROWS_A_COMMAND_MAX: Final = 1000
 ANSWERS_STORED_MAX: Final = 32_768
-"""The number of unacknowledged answers that a group stores for one session in one slot."""
+"""The maximum number of unacknowledged answers that a group stores for one session in one slot."""
 FORMER_ANSWERS_STORED_MAX: Final = 1024
 """Replaces ``ANSWERS_STORED_MAX`` below feature level 12."""
 SESSIONS_A_GROUP_MAX: Final = 100_000
 LARGE_BYTES: Final = 8 * 1024
-"""From this size on a command is large: a busy leader lets small ones overtake it, and its client waits
-longer for the answer."""
+"""A command of at least this size counts as large: a busy leader lets small commands overtake it, and its
+client waits longer for the answer."""
 PAGE_ROWS_MAX: Final = 1000
 PAGE_BYTES_MAX: Final = 256 * 1024
 """A page ends at this size or at ``PAGE_ROWS_MAX`` rows, whichever comes first."""
 PARTITIONS_DEFAULT: Final = 16
 PARTITIONS_MAX: Final = 1024
 TTL_MS_MAX: Final = 1 << 42
-"""139 years."""
+"""The maximum time to live, about 139 years."""
 SESSION_TIMEOUT_MS_MIN: Final = 500
 SESSION_TIMEOUT_MS_MAX: Final = 3_600_000
 ELECTION_MS: Final = 500
@@ -63,16 +64,17 @@ ELECTION_MS_MAX: Final = 10_000
 LOOK_MS: Final = 30_000
 """How often a group checks whether a lock, read-write lock or election is in use."""
 LOCK_IDLE_MS: Final = 30_000
-"""How long a lock or read-write lock stays after the check that found it idle."""
+"""How long an unused lock or read-write lock is kept after the check that found it idle."""
 
 HISTORY_EVENTS_MAX: Final = 65_536
-"""The approximate number of events in a partition's history."""
+"""The approximate maximum number of events in a partition's history."""
 HISTORY_BYTES_MAX: Final = 16 << 20
-"""The total size of the events in a partition's history, including keys and values."""
+"""The maximum total size of the events in a partition's history, including keys and values."""
 HISTORY_AGE_MS: Final = 900_000
-"""How long an event stays in the history, in log time, unless the other two limits remove it earlier."""
+"""How long an event stays in the history, in log time, unless ``HISTORY_EVENTS_MAX`` or ``HISTORY_BYTES_MAX``
+removes it earlier."""
 WATCH_CREDIT_MAX: Final = 1 << 40
 """The largest flow-control credit, in bytes of events, that a client may give a node for a watch."""
 PUT_MANY_MAX: Final = 160
-"""The number of entries that one command may set. An entry touches up to six rows if it replaces a void one,
-and the total must not exceed ``ROWS_A_COMMAND_MAX``."""
+"""The maximum number of entries that one command may set. An entry touches up to six rows if it replaces an
+expired entry whose row is still stored, and the total must not exceed ``ROWS_A_COMMAND_MAX``."""

@@ -36,7 +36,7 @@ def encode_page(rows: Iterable[tuple[bytes, bytes]], rows_max: int, bytes_max: i
 
 
 def decode_page(data: bytes) -> tuple[list[tuple[bytes, bytes]], bool]:
-    """Returns the rows of a page and whether more follow. Raises ValueError or struct.error if it is
+    """Returns the rows of a page and whether more follow. Raises ValueError or struct.error if the page is
     malformed."""
     rows: list[tuple[bytes, bytes]] = []
     at = 1

@@ -1,4 +1,4 @@
-"""The codec of handles without ``type=``."""
+"""The default codec, for handles that were opened without ``type=``."""
 
 from __future__ import annotations
 
@@ -15,27 +15,29 @@ class Codec:
     __slots__ = ("encode", "encode_normal", "read")
 
     def __init__(self) -> None:
-        # They are attributes, not methods, to save a call for each value.
+        # These functions are attributes, not methods, to save one call for each value.
         self.encode: Callable[[Any], bytes] = encode_given
-        """Raises TypeError or TooLarge."""
+        """Encodes a value. Raises TypeError or TooLarge."""
         self.encode_normal: Callable[[Any], bytes] = encode_given
-        """Like ``encode``, for a primitive that keeps only one of several equal values."""
+        """Encodes a value like ``encode``, but in a normal form. For primitives that store equal values only
+        once."""
         self.read: Callable[[bytes], Any] = read_value
-        """Returns an ``Unreadable`` for bytes that are not a valid value of this handle."""
+        """Decodes a value. Returns an ``Unreadable`` for bytes that are not a valid value of this handle."""
 
     def has_forms(self, value: Any) -> bool:
-        """Returns whether an equal value may be stored with other bytes."""
+        """Returns whether a value that equals ``value`` may have a different encoding."""
         try:
             return has_order(value)
         except TypeError:
             return has_order(as_builtins(value))
 
     def identity(self, data: bytes) -> bytes:
-        """Returns the same bytes for all forms of an encoded value."""
+        """Returns the canonical bytes of an encoded value, which are the same for all encodings of equal
+        values."""
         return canonical(data)
 
     def matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
-        """Returns a function that says whether stored bytes are a form of this encoded value."""
+        """Returns a predicate that tests whether stored bytes encode the same value as ``encoded``."""
         return partial(equals, encoded)
 
 

@@ -94,7 +94,7 @@ class Position:
         other.check(self.cluster, self.primitive, self.partitions)
 
     def check(self, cluster: bytes, primitive: PrimitiveId, partitions: int) -> None:
-        """Raises BadPosition unless the position belongs to that primitive.
+        """Raises BadPosition unless the position belongs to the given cluster and primitive.
 
         :meta private:
         """
@@ -117,7 +117,7 @@ class Position:
             )
 
     def __bytes__(self) -> bytes:
-        """Encodes it for :meth:`from_bytes`, in about ten bytes for each partition."""
+        """Encodes the position for :meth:`from_bytes`, in about ten bytes for each partition."""
         slot, revision = self.primitive
         parts = [_HEADER.pack(_FORMAT, self.cluster, slot, revision, len(self.marks))]
         parts += (_MARK.pack(mark >> NUMBER_BITS, mark & WHOLE) for mark in self.marks)
@@ -137,7 +137,7 @@ class Position:
         return cls(cluster, PrimitiveId(SlotId(slot), Revision(revision)), tuple(marks))
 
     def __str__(self) -> str:
-        """Encodes it for :meth:`parse`, as text without white space."""
+        """Encodes the position for :meth:`parse`, as text without white space."""
         return urlsafe_b64encode(bytes(self)).rstrip(b"=").decode()
 
     @classmethod

@@ -9,10 +9,11 @@ from __future__ import annotations
 from typing import Final
 
 FAMILY_BYTES: Final = 8
-"""A successor keeps this many leading bytes of the id. The remaining bytes count up, modulo 2**64."""
+"""A successor cluster keeps this many leading bytes of the previous cluster's id. The remaining bytes count
+up, modulo 2**64."""
 SKIPPED_WITHOUT_CLOCK: Final = 1 << 40
-"""The minimum jump of a number if the clock is behind the stored numbers. Such a clock may be wrong by
-years."""
+"""How far a successor cluster advances a number at least, such as a revision, if the clock is behind the
+stored numbers. Such a clock may be wrong by years."""
 
 
 def is_successor(cluster_id: bytes, previous: bytes) -> bool:
@@ -28,7 +29,7 @@ def after_loss(last: int, of_clock: int, skipped: int = SKIPPED_WITHOUT_CLOCK) -
     Revisions, fencing tokens, generated ids and queue positions all follow this rule, after a restore and
     after a recovery.
 
-    Normally the result is ``of_clock``, the number derived from the clock. A higher one would run ahead of
+    Normally the result is ``of_clock``, the number derived from the clock. A higher number would run ahead of
     the clock, and the next successor could repeat it. If the clock is behind ``last``, the result is at least
     ``skipped`` above ``last``, plus an offset that still varies with the clock.
     """

@@ -19,22 +19,25 @@ GENERATION_MAX: Final = (1 << 8 * _GENERATION_BYTES) - 1
 
 
 def make_session_id(secret: bytes, generation: int) -> bytes:
-    """Returns the id of a generation. Only the first ``SECRET_BYTES`` of ``secret`` count."""
+    """Builds the session id for a secret and a generation. Only the first ``SECRET_BYTES`` of ``secret`` are
+    used."""
     return secret[:SECRET_BYTES] + _MARK + generation.to_bytes(_GENERATION_BYTES, "big")
 
 
 def family_of(session_id: bytes) -> bytes:
-    """Returns what all generations of a session have in common; empty for an ordinary session."""
+    """Returns the id prefix that all generations of a session share, or empty bytes for an ordinary session,
+    which cannot be taken over."""
     return session_id[:_FAMILY_BYTES] if session_id[SECRET_BYTES:_FAMILY_BYTES] == _MARK else b""
 
 
 def generation_of(session_id: bytes) -> int:
-    """Returns how often a session has tried to change its node. The id must have a family."""
+    """Returns the generation in a session id: the number of takeover attempts so far. The id must be of the
+    kind that can be taken over."""
     return int.from_bytes(session_id[_FAMILY_BYTES:], "big")
 
 
 class OpenCall(NamedTuple):
-    """A command that still waits, or whose reply no leader has sent."""
+    """A command that is still waiting, or whose reply no leader has sent yet."""
 
     sequence: int
     primitive: PrimitiveId
@@ -42,7 +45,7 @@ class OpenCall(NamedTuple):
 
 
 class FoundGrant(NamedTuple):
-    """A grant of the session, as the command that would release it."""
+    """A grant that the session holds, such as a lock, described by the command that would release it."""
 
     primitive: PrimitiveId
     partition: int
@@ -50,17 +53,18 @@ class FoundGrant(NamedTuple):
     op: int
     args: list[Any]
     left_ms: int
-    """In this time it ends by itself, as a task with a limit does; -1 if it does not."""
+    """The time until the grant expires by itself, as a task with a time limit does; -1 if it never
+    expires."""
 
 
 class FoundRow(NamedTuple):
-    """What the session has in one slot."""
+    """The state of a session in one slot: its last sequence number, open calls and grants."""
 
     slot: int
     epoch: int
     incarnation: int
     is_inherited: bool
-    """Whether it has arrived with the slot, and still needs a JOIN."""
+    """Whether this row moved here with the slot from another group, and still needs a JOIN."""
     last: int
     """The last sequence number that was applied."""
     calls: list[OpenCall]
@@ -68,12 +72,12 @@ class FoundRow(NamedTuple):
 
 
 class Found(NamedTuple):
-    """What a group has of a session that was taken over."""
+    """A group's answer to TAKE_OVER: the state that it stores for the session."""
 
     number: int
     """The number of the session's registration; 0 if there is none."""
     map_version: int
-    """Slots with rows of the session have left the group up to this version of the shard map."""
+    """The newest version of the shard map at which a slot with rows of the session has left the group."""
     rows: list[FoundRow]
 
 

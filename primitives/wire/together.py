@@ -1,4 +1,5 @@
-"""Co-located names: the primitives of one key share a slot, so a transaction can change them all.
+"""Co-located names: primitives that have the same co-location key share a slot, so a transaction can change
+them all.
 
 The cluster knows such a primitive by its *full name*: the key, ``SEPARATOR`` and its own name. No other name
 has a control character, so no name from before feature level 7 is mistaken for a full name.
@@ -16,7 +17,7 @@ from quorate.primitives.wire.limits import NAME_BYTES_MAX
 SEPARATOR: Final = "\x1f"
 """ASCII's unit separator."""
 KEY: Final = "key of names that lie together"
-"""The term for the key in error messages."""
+"""What error messages call the co-location key."""
 
 
 def full_name(key: str | None, name: str) -> str:
@@ -32,7 +33,7 @@ def full_name(key: str | None, name: str) -> str:
 
 
 def split_name(name: str) -> tuple[str | None, str]:
-    """Returns the key, or None if there is none, and the primitive's own name."""
+    """Splits a full name into the co-location key (None if there is none) and the primitive's own name."""
     key, separator, own = name.partition(SEPARATOR)
     return (key, own) if separator else (None, name)
 
@@ -45,7 +46,8 @@ def check_full_name(name: str) -> str:
 
 
 def quote_for_shell(namespace: str, name: str) -> str:
-    """Returns the arguments that name a primitive in a command, given its full name."""
+    """Returns the shell-quoted command-line arguments that identify a primitive, given its namespace and full
+    name."""
     key, own = split_name(name)
     words = [f"--{option}={text}" for option, text in (("namespace", namespace), ("together", key)) if text]
     return shlex.join([*words, "--", own] if own.startswith("-") else [own, *words])

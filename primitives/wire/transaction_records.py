@@ -1,10 +1,11 @@
-"""Encodes and decodes transactions: calls to several primitives of one slot, which are one command.
+"""Encodes and decodes transactions: calls to several primitives of one slot, sent as a single command.
 
 The command's body has a *part* for each call: a header, the encoded arguments and the body. Its answer is
-``APPLIED`` and an outcome for each call, or CONDITION with the failure of one.
+``APPLIED`` and an outcome for each call, or CONDITION with the failure of one call.
 
-A part names its primitive by a revision, since the transaction's slot is the rest of the id. A partition is
-not in the slot of its primitive's name, so its parts and their outcomes also have a :class:`Partition`.
+A part identifies its primitive by the creation revision alone, since the other half of the id is the
+transaction's slot. A partition is not in the slot of its primitive's name, so its parts and their outcomes
+also have a :class:`Partition`.
 """
 
 from __future__ import annotations
@@ -23,12 +24,14 @@ from quorate.primitives.wire.records import BadRecord, Command, Type
 CALLS_MAX: Final = 64
 """The maximum number of calls in one transaction."""
 OF_NAME: Final = (1 << 64) - 1
-"""Stands for the primitive in a call that asks the slot's catalog about a name."""
+"""The placeholder for the primitive's creation revision in a call that looks up a name in the slot's
+catalog."""
 APPLIED: Final = b"\xff"
-"""Begins the answer of a transaction that took effect. No other answer of a catalog begins with it."""
+"""The first byte of the answer of a transaction that took effect. No other answer of a catalog begins with
+this byte."""
 FAILURE: Final = struct.Struct(">BB")
-"""Begins the answer of a transaction that failed: the index of the failed call, and its code. That call's
-result follows."""
+"""The header of the answer of a transaction that failed: the index of the failed call, and its code. That
+call's result follows."""
 RUNS_A_CLASS: Final = (
     "it runs a class of yours: if that gave different results on two nodes, the other primitives would "
     "differ, too, and the cluster could not just stop the machine"
@@ -37,7 +40,7 @@ _PART: Final = struct.Struct(">QBBBHI")
 _OUTCOME: Final = struct.Struct(">QBI")
 _PARTITION: Final = struct.Struct(">HH")
 _HAS_PARTITION: Final = 128
-"""Added to a part's kind or an outcome's code: a partition follows the header."""
+"""A flag that is added to a part's kind or an outcome's code if a partition follows the header."""
 
 
 class PartKind:
@@ -53,7 +56,7 @@ class Partition(NamedTuple):
     """The partition that a call uses."""
 
     home: int
-    """The slot in its primitive's id."""
+    """The slot in the id of the partition's primitive, which is the slot of the primitive's name."""
     number: int
 
 
@@ -61,7 +64,7 @@ class Part(NamedTuple):
     """A call of a transaction."""
 
     created: int
-    """The revision at which its primitive was created; see :func:`target_of`."""
+    """The revision at which the call's primitive was created; see :func:`target_of`."""
     type: int
     op: int
     kind: int
@@ -75,7 +78,8 @@ class Outcome(NamedTuple):
     """The answer of one call in a transaction that took effect."""
 
     granted_by: int
-    """For a call of the kind ``GRANT``: :attr:`Part.created`. Otherwise 0."""
+    """For a call of the kind ``GRANT``, the creation revision of the primitive that made the grant
+    (:attr:`Part.created`). Otherwise 0."""
     code: int
     result: bytes
     partition: Partition | None = None
@@ -121,8 +125,8 @@ def encode_parts(parts: Sequence[Part]) -> bytes:
 
 
 def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
-    """Decodes the body of a transaction. Unless ``may_mix`` is set, a call for a partition requires all calls
-    to be for that partition. Raises BadRecord."""
+    """Decodes the body of a transaction. Unless ``may_mix`` is set, if one call addresses a partition, all
+    calls must address that same partition. Raises BadRecord."""
     parts: list[Part] = []
     at = arguments = 0
     while at < len(body):
@@ -211,8 +215,8 @@ def operation_of(described: Operations, part: Part) -> Operation | None:
 
 
 def is_beside(part: Part, other: Part) -> bool:
-    """Returns whether two calls are for the same partition of the same primitive. The revision alone does not
-    tell, since primitives of different slots may have equal revisions."""
+    """Returns whether two calls are for the same partition of the same primitive. Comparing the creation
+    revisions is not enough, since primitives of different slots may have equal revisions."""
     return part.created == other.created and part.partition == other.partition
 
 
@@ -222,8 +226,8 @@ def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
 
 
 def obstacle(described: Operations, part: Part, earlier: Sequence[Part]) -> str:
-    """Returns the reason why a call cannot follow the ``earlier`` ones in a transaction, or ``""`` if it can.
-    ``described`` has the operations of the call's type."""
+    """Returns the reason why a call cannot follow the calls in ``earlier`` in a transaction, or ``""`` if it
+    can. ``described`` has the operations of the call's type."""
     if described.has_class:
         return RUNS_A_CLASS
     if part.kind == PartKind.QUERY:

@@ -4,9 +4,10 @@ values.
 To read, msgspec converts the stored value to the type. pydantic does that for its own models.
 
 To write, ``_stored`` turns the value into lists, dicts and scalars. msgspec's ``to_builtins`` cannot do all
-of that: it fails to sort a set of records, or of mixed things. Neither function knows the declared type. So
+of that: it fails to sort a set of records, or of mixed types. Neither function knows the declared type. So
 the codec reads its own bytes again, and compares the result with the value, field by field. This one check
-refuses all that would be lost: a wrong type, the fields of a subclass, an excluded or masked field.
+rejects every value that would lose information: a wrong type, the fields of a subclass, an excluded or masked
+field.
 
 Some equal values can still be told apart: ``Decimal("1.50")`` and ``Decimal("1.5")``, 0.0 and -0.0, or one
 moment in two time zones. They are stored as they are, and comparisons use their *normal* form.
@@ -15,13 +16,13 @@ Details of the stored forms:
 
 - A dataclass or attrs class keeps the order of its fields. A struct keeps its ``rename``, ``tag`` and
   ``array_like``.
-- A pydantic model is its ``model_dump()``, or its JSON form if only that comes back equal. Reading accepts
-  names and aliases. It comes back with all fields set, so ``exclude_unset`` leaves none out. A validator
-  that changes a field each time makes the write fail.
+- A pydantic model is its ``model_dump()``, or its JSON form if only that form survives a round trip. Reading
+  accepts names and aliases. A model is read back with all fields set, so ``exclude_unset`` leaves none out. A
+  validator that changes a field each time makes the write fail.
 - A dict keeps its order, which comparisons ignore. Keys such as an int, UUID, date or enum become text. A
   model's fields are sorted by name.
-- A time zone is stored as its offset, so in the repeated hour of autumn ``==`` fails for the same moment. A
-  naive time loses its ``fold``.
+- A time zone is stored as its offset, so in the repeated hour at the end of daylight saving time, ``==``
+  fails for the same moment. A naive time loses its ``fold``.
 - An equal value of a related type is converted: 1 for a float, or a member of a ``StrEnum`` for a str.
 
 Opening a handle raises TypeError for a type that cannot be stored. A field of such a type fails at the
@@ -66,11 +67,12 @@ Path = tuple[object, ...]
 """The fields and indexes that lead to a part of a value."""
 
 _SCALARS: Final = frozenset((type(None), bool, int, str, bytes))
-"""Types whose values have one stored form."""
+"""Types whose values have exactly one stored form."""
 _TEXTS: Final = (UUID, time, timedelta)
-"""Types that msgspec turns into their standard text."""
+"""Types that msgspec converts to their standard string form."""
 _PARSED: Final = (PurePath, IPv4Address, IPv6Address, IPv4Network, IPv6Network)
-"""Types that msgspec does not know, and that parse their own ``str()``. An interface is an address."""
+"""Types that msgspec does not support, and whose constructors parse their own ``str()``. This includes IP
+interfaces, which are subclasses of the address types."""
 _EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
 """The normal form of a Decimal has an exponent only if it would need more zeros than this."""
@@ -81,15 +83,16 @@ _UNSET: Final = msgspec.UNSET
 
 
 class _Form(NamedTuple):
-    """Which differences between equal values are removed."""
+    """Options for converting a value to its stored form: which differences between equal values are
+    normalized away."""
 
     is_normal: bool
-    """Those of numbers and moments."""
+    """Whether numbers and datetimes are normalized, for example -0.0 to 0.0 and time zones to UTC."""
     is_sorted: bool
-    """The order of dicts."""
+    """Whether dicts are sorted by key."""
     is_sent: bool = False
-    """Whether a program reads the result itself, as with ``model_validate``, which needs a model's
-    aliases."""
+    """Whether user code will parse the result itself, for example with ``model_validate``. A model's fields
+    then need their aliases."""
 
 
 _AS_GIVEN: Final = _Form(is_normal=False, is_sorted=False)
@@ -127,9 +130,10 @@ class TypedCodec(Codec):
             return data
 
     def _encode_as_json(self, value: Any) -> bytes | None:
-        """pydantic's own form, for models whose serializers or validators know only that. None if the value
-        would not come back from it either."""
-        for by_alias in (True, False):  # A model cannot read an alias that is only for its output.
+        """Encodes a value in pydantic's JSON form, for models whose serializers or validators support only
+        that form. Returns None if the value does not survive a round trip in that form either."""
+        # Try without aliases too: a model cannot read a serialization-only alias.
+        for by_alias in (True, False):
             with suppress(TypeError, ValueError, RuntimeError):
                 dump = _adapter(self._kind).dump_python
                 data = encode_value(dump(value, mode="json", by_alias=by_alias, warnings=False))
@@ -142,7 +146,8 @@ class TypedCodec(Codec):
         back = self._read_back(first)
         if lost := _difference(value, back, ()):
             raise TypeError(f"the value cannot be stored with {self._name}: {lost}")
-        # The copy has the declared types, such as 1.0 where the value has 1 for a float.
+        # Encode the decoded copy, because it has the declared types: 1.0 where the value has 1 in a float
+        # field.
         data = encode_value(_stored(back, (), _NORMAL if normal else _AS_GIVEN))
         if data != first:
             self._read_back(data)
@@ -161,26 +166,32 @@ class TypedCodec(Codec):
             return Unreadable("the value", data, str(error))
         try:
             return None if value is None and self._or_none else self._convert(value)
-        except Exception as error:  # A class's own checks may raise anything. A taken element must survive.
+        # A class's own validation may raise anything. An element that was already taken from a queue must not
+        # be lost.
+        except Exception as error:
             unreadable = Unreadable("the value", data, f"it does not fit {self._name}: {_reason(error)}")
             unreadable.__cause__ = error
             return unreadable
 
     def has_forms(self, value: Any) -> bool:
-        """Most values have: another program may leave out a field with a default, or not sort a set."""
+        """Returns whether an equal value may have a different encoding. That is true of most values: another
+        program may omit a field that has a default, or may not sort a set."""
         return type(value) not in _SCALARS or type(self._read(self._encode(value))) not in _SCALARS
 
     def matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
-        """Compares the normal forms of the values that the bytes are read as."""
+        """Returns a predicate that tests whether stored bytes decode to the same value as ``encoded``. It
+        compares the normal forms of the two values."""
         wanted = self.identity(encoded)
         return lambda stored: stored == encoded or self.identity(stored) == wanted
 
     def identity(self, data: bytes) -> bytes:
-        """Returns ``data`` itself if that is no value of the type."""
+        """Returns the canonical bytes of an encoded value, or ``data`` unchanged if it is not a valid value
+        of the type."""
         value = self._read(data)
         if not isinstance(value, Unreadable):
             with suppress(TypeError, TooLarge):
-                # A default was not converted, such as 0 for a float. A write would convert it.
+                # Reading does not convert a field's default, such as 0 for a float, but writing does. So
+                # write the value and read it back.
                 with suppress(TypeError):
                     if encode_value(_stored(value, (), _AS_GIVEN)) != data:
                         value = self._read_back(self._encode(value))
@@ -192,12 +203,13 @@ _shared: Final = lru_cache(maxsize=256)(TypedCodec)
 
 
 def typed_codec(kind: Any, or_none: bool) -> Codec:
-    """Returns the codec of a type. Programs open handles for each request, and analysing a type is slow."""
+    """Returns the codec of a type. Codecs are cached, because programs may open a handle for each request,
+    and analysing a type is slow."""
     return _shared(kind, or_none) if _is_hashable(kind) else TypedCodec(kind, or_none)
 
 
 def _is_hashable(kind: Any) -> bool:
-    """An ``Annotated`` type is only as hashable as its metadata."""
+    """Returns whether a type is hashable. An ``Annotated`` type is not if its metadata is unhashable."""
     with suppress(TypeError):
         hash(kind)
         return True
@@ -210,7 +222,8 @@ def _is_hashable(kind: Any) -> bool:
 def _converter(kind: Any) -> Callable[[Any], Any]:
     """Returns a function that converts a stored value to ``kind``. Raises TypeError or NameError."""
     if _names_pydantic(kind):
-        with suppress(TypeError, RuntimeError):  # It also names a class that only msgspec knows.
+        # Fall back to msgspec if the type also contains a class that only msgspec supports.
+        with suppress(TypeError, RuntimeError):
             return _validator(kind)
     try:
         return _converter_of_msgspec(_unfaked(kind))
@@ -222,19 +235,20 @@ def _converter(kind: Any) -> Callable[[Any], Any]:
 
 
 def _converter_of_msgspec(kind: Any) -> Callable[[Any], Any]:
-    is_date = kind in (_unfaked(date), _unfaked(datetime))  # Under freezegun, type_info does not know them.
+    # Under freezegun, type_info does not recognize date and datetime.
+    is_date = kind in (_unfaked(date), _unfaked(datetime))
     is_known = is_date or _is_parsed(kind)
     if not is_known and isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
         raise TypeError(
             "give a dataclass, attrs class, TypedDict, msgspec Struct, pydantic model, enum, UUID, Decimal, "
             "date, path, IP address or built-in type, or a list, tuple, set or dict of these"
         )
-    binary = (bytes, bytearray)  # Otherwise msgspec would take a text for Base64.
+    binary = (bytes, bytearray)  # Otherwise msgspec would decode a string as Base64.
     return partial(msgspec.convert, type=kind, str_keys=True, builtin_types=binary, dec_hook=_hook)
 
 
 def _hook(kind: Any, value: Any) -> Any:
-    """Converts a part whose class msgspec does not know."""
+    """Converts a stored value to a class that msgspec does not support. This is msgspec's ``dec_hook``."""
     if _unfaked(kind) is not kind:
         return msgspec.convert(value, _unfaked(kind))
     if _is_parsed(kind) and not _names_pydantic(kind):
@@ -254,16 +268,18 @@ def _is_parsed(kind: Any) -> bool:
 
 
 def _unfaked(kind: Any) -> Any:
-    """While freezegun stops the clock, the names ``date`` and ``datetime`` mean its subclasses."""
+    """Returns the real ``date`` or ``datetime`` class for one of the subclasses that freezegun substitutes
+    while it stops the clock. Returns other types unchanged."""
     if isinstance(kind, type) and kind.__module__.startswith("freezegun"):
         return next(base for base in kind.__mro__ if base.__module__ == "datetime")
     return kind
 
 
 def _names_pydantic(kind: Any, *, in_fields: bool = False) -> bool:
-    """Whether a type has a class, or a constraint, of pydantic in it. It looks through aliases."""
+    """Returns whether a type contains a pydantic class or constraint. Type aliases are followed."""
     found = [kind] if "pydantic" in sys.modules else []
-    for one in islice(found, _PARTS_MAX):  # It grows, and a recursive type may never end.
+    # The list grows during the loop, endlessly for some recursive types.
+    for one in islice(found, _PARTS_MAX):
         if hasattr(one, "__get_pydantic_core_schema__") or hasattr(one, "__pydantic_validator__"):
             return True
         if str(getattr(one, "__module__", "")).partition(".")[0] in _OF_PYDANTIC:
@@ -276,7 +292,7 @@ def _names_pydantic(kind: Any, *, in_fields: bool = False) -> bool:
 
 
 def _validator(kind: Any) -> Callable[[Any], Any]:
-    # Even a strict model has to accept a text for a UUID, and a list for a set.
+    # Validate in lax mode: even a strict model has to accept a string for a UUID, and a list for a set.
     names = {"by_alias": True, "by_name": True} if _reads_names() else {}
     adapter = _adapter(kind) if _is_hashable(kind) else _adapter.__wrapped__(kind)
     return partial(adapter.validate_python, strict=False, **names)
@@ -288,12 +304,14 @@ def _adapter(kind: Any) -> Any:
 
 
 def _reads_names() -> bool:
-    """Whether pydantic can read a field that has an alias by its name, as it can from version 2.11."""
+    """Returns whether the installed pydantic can validate an aliased field by its field name (version 2.11
+    and later)."""
     return "validate_by_name" in sys.modules["pydantic"].ConfigDict.__annotations__
 
 
 def _reason(error: Any) -> str:
-    """Says in one line what does not fit, and where. pydantic's own text has several, with the value."""
+    """Formats a validation error as one line that says what is invalid, and where. pydantic's own message has
+    several lines, and includes the value."""
     if "pydantic_core" in sys.modules and type(error) is sys.modules["pydantic_core"].ValidationError:
         first = error.errors()[0]
         return f"{first['msg']} - at `{'.'.join(map(str, ('$', *first['loc'])))}`"
@@ -304,13 +322,13 @@ def _reason(error: Any) -> str:
 
 
 def plain_form(value: Any) -> Any:
-    """Returns the lists, dicts and scalars that stand for a value. Raises TypeError or TooLarge."""
+    """Converts a value to plain lists, dicts and scalars. Raises TypeError or TooLarge."""
     return _stored(value, (), _SENT)
 
 
 def check_models(value: Any) -> None:
-    """Raises TypeError if a pydantic model in a value would not come back equal from its plain form, as with
-    an excluded field."""
+    """Raises TypeError if a pydantic model in a value would not survive a round trip through its plain form,
+    for example because a field is excluded."""
     if _is_model(type(value)):
         typed_codec(type(value), False).encode(value)
     elif type(value) not in _SCALARS:
@@ -319,7 +337,8 @@ def check_models(value: Any) -> None:
 
 
 def _stored(value: Any, path: Path, form: _Form) -> Any:
-    """Returns what is stored for a value. Raises TypeError or TooLarge."""
+    """Converts a value to the lists, dicts and scalars that are stored for it. Raises TypeError or
+    TooLarge."""
     if type(value) in _SCALARS:
         return value
     if len(path) > VALUE_DEPTH_MAX:
@@ -339,7 +358,8 @@ def _stored(value: Any, path: Path, form: _Form) -> Any:
     if isinstance(value, (list, tuple, ItemsView, KeysView, ValuesView)):
         return [_stored(part, (*path, at), form) for at, part in enumerate(value)]
     if isinstance(value, (set, frozenset)):
-        ranked = _Form(form.is_normal, is_sorted=True)  # Equal elements get the same place.
+        # Sort by this form, so that equal elements get the same sort key.
+        ranked = _Form(form.is_normal, is_sorted=True)
         parts = sorted(enumerate(value), key=lambda one: _rank(_stored(one[1], (*path, one[0]), ranked)))
         return [_stored(part, (*path, at), form) for at, part in parts]
     return _stored_scalar(value, path, form)
@@ -360,7 +380,7 @@ def _stored_scalar(value: Any, path: Path, form: _Form) -> Any:
     if isinstance(value, _TEXTS):
         return msgspec.to_builtins(value)
     if isinstance(value, float):
-        return float(value) + 0.0 if form.is_normal else float(value)  # The sum is never -0.0.
+        return float(value) + 0.0 if form.is_normal else float(value)  # Adding 0.0 turns -0.0 into 0.0.
     if isinstance(value, Decimal):
         return _normal_decimal(value) if form.is_normal and value.is_finite() else str(value)
     if isinstance(value, datetime) and value.utcoffset() is not None:
@@ -391,7 +411,7 @@ def _normal_decimal(number: Decimal) -> str:
 
 
 def _stored_key(key: Any, path: Path, form: _Form) -> str:
-    """Returns the text for a dict's key, as in JSON."""
+    """Converts a dict's key to a string, as JSON requires."""
     stored = _stored(key, path, form)
     if type(stored) not in (str, int, float, _unfaked(datetime)):
         raise TypeError(f"{where(path)} has a key of type {type(key).__name__}, which has no form as text")
@@ -399,7 +419,8 @@ def _stored_key(key: Any, path: Path, form: _Form) -> str:
 
 
 def _rank(stored: Any) -> tuple[int, Any]:
-    """The place of an element in a stored set: numbers, then texts, then all else by its bytes."""
+    """Returns the sort key of an element in a stored set: integers come first, then strings, then everything
+    else by its encoded bytes."""
     if type(stored) is int:
         return 0, stored
     return (1, stored) if type(stored) is str else (2, encode_value(stored))
@@ -427,7 +448,8 @@ def _dumped(model: Any, form: _Form) -> Any:
 
 
 def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
-    """Sorts the fields of the records in a model's dump, but no dict. That is the form that 0.9.0 stores."""
+    """Sorts the fields of the records in a model's dump by name, but keeps the order of dicts. Release 0.9.0
+    stores models in that form."""
     if type(dump) not in (dict, list, tuple):
         return dump
     if _is_model(type(value)) and isinstance(value, sys.modules["pydantic"].RootModel):
@@ -444,8 +466,8 @@ def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
 
 
 def _with_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:
-    """Names the parts of a pydantic model or dataclass as its validation expects them. It would silently
-    take a field's default otherwise. Other records stay as they are."""
+    """Renames the fields of a pydantic model or dataclass to their validation aliases. Otherwise validation
+    would silently use a field's default. The fields of other records are returned unchanged."""
     fields = kind.model_fields if _is_model(kind) else getattr(kind, "__pydantic_fields__", {})
     config = kind.model_config if _is_model(kind) else getattr(kind, "__pydantic_config__", {})
     if config.get("populate_by_name") or config.get("validate_by_name"):
@@ -465,7 +487,8 @@ def _with_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:
 
 
 def fields_of(value: Any) -> dict[str, Any] | None:
-    """Returns the fields that a record has set. None if the value is no record."""
+    """Returns the fields that are set in a record (a dataclass, attrs class, struct or model), by name.
+    Returns None if the value is not a record."""
     kind: Any = type(value)
     names = field_names(kind)
     if names is None:
@@ -477,7 +500,8 @@ def fields_of(value: Any) -> dict[str, Any] | None:
 
 
 def with_fields(value: Any, change: Callable[[Any], Any]) -> Any:
-    """Returns a copy of a record, with ``change`` applied to each field. None if the value is no record."""
+    """Returns a copy of a record, with ``change`` applied to each field. Returns None if the value is not a
+    record."""
     kind: Any = type(value)
     names = field_names(kind)
     if names is None:
@@ -497,10 +521,12 @@ def set_field(record: Any, name: str, value: Any) -> None:
 
 @lru_cache(maxsize=1024)
 def field_names(kind: Any) -> tuple[str, ...] | None:
-    """Returns the names of a class's fields. None if it is no record."""
+    """Returns the names of a class's fields. Returns None if the class is not a dataclass, attrs class,
+    struct or model."""
     if dataclasses.is_dataclass(kind):
         return tuple(field.name for field in dataclasses.fields(kind))
-    attrs: Any = sys.modules.get("attr")  # `import attrs` loads it, too. Another package has the same name.
+    # `import attrs` also loads `attr`. An unrelated package has the same name.
+    attrs: Any = sys.modules.get("attr")
     if hasattr(attrs, "has") and attrs.has(kind):
         return tuple(field.name for field in attrs.fields(kind))
     if issubclass(kind, msgspec.Struct):
@@ -509,8 +535,8 @@ def field_names(kind: Any) -> tuple[str, ...] | None:
 
 
 def _difference(value: Any, back: Any, path: Path) -> str:
-    """Says which part of ``value`` is not the same in ``back``; empty if all are. It shows no values, which
-    may be secret."""
+    """Describes which part of ``value`` differs in its round-tripped copy ``back``. Returns an empty string
+    if nothing differs. The text includes no values, because they may be secret."""
     if value is back:
         return ""
     if value is _MISSING or back is _MISSING:
@@ -535,7 +561,7 @@ def _difference(value: Any, back: Any, path: Path) -> str:
 
 
 def _parts(value: Any) -> Mapping[Any, Any] | None:
-    """The parts of a record, dict, list or tuple, by name or index. None for other values."""
+    """Returns the parts of a record, dict, list or tuple, by name or index. Returns None for other values."""
     if isinstance(value, (list, tuple)):
         return dict(enumerate(value))
     return value if isinstance(value, Mapping) else fields_of(value)
@@ -543,7 +569,8 @@ def _parts(value: Any) -> Mapping[Any, Any] | None:
 
 def _is_same(value: Any, back: Any) -> bool:
     if isinstance(value, datetime) and isinstance(back, datetime):
-        return value.isoformat() == back.isoformat()  # In a repeated hour, == is false across zones.
+        # In the repeated hour when daylight saving time ends, == is false across zones.
+        return value.isoformat() == back.isoformat()
     if isinstance(value, time) and value.tzinfo is not None and value.utcoffset() is None:
         return False  # Without a date, a named zone has no offset.
     if isinstance(value, float | Decimal) and type(value) is type(back) and str(value) == str(back):

@@ -27,7 +27,7 @@ class Unreadable(QuorateError):
         self.data: Final = data
         """The stored bytes."""
         self.reason: Final = reason
-        """Why they cannot be decoded."""
+        """Why the bytes cannot be decoded."""
 
     def __str__(self) -> str:
         """Says what cannot be read, why, and what to do."""

@@ -1,4 +1,4 @@
-"""NOPaxos for one group, pure and synchronous like Raft beside it.
+"""NOPaxos for one group. Like the Raft implementation, it is pure and synchronous.
 
 The algorithm is that of Li and others, "Just Say NO to Paxos Overhead" (OSDI 2016). ``docs/run/nopaxos.md``
 lists the differences, and ``tests/models/nopaxos.py`` has the rules that make it safe.
@@ -30,5 +30,5 @@ FETCHED         previous slot                          own       ``entries``, or
 an ORDERED whose entries have no data. Leaders of the first release with NOPaxos need the data.
 
 A VIEW_REPORT with ``reject`` declines the role of sequencer. Older releases ignore that, which is safe: only
-the leader knows who the sequencer is, and any one member may be it, even the leader.
+the leader knows which member is the sequencer, and any member may have that role, even the leader.
 """

@@ -1,4 +1,4 @@
-"""One member of a NOPaxos group, as its host drives it."""
+"""One member of a NOPaxos group: the interface that its driver calls."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ STALLED_TIMEOUTS: Final = 20
 The limit is generous, because submissions may be queued after other groups' entries, and a new view would
 resend them all."""
 SUBMITTED_A_TICK: Final = 4 << 10
-"""A stalled sequencer gets one extra tick for each this many bytes that are in flight to it."""
+"""The timeout for a stalled sequencer grows by one tick for each this many bytes that are in flight to it."""
 _HANDLERS: Final[dict[int, Callable[[State, Message], None]]] = {
     MessageKind.SUBMIT: sequencing.on_submit,
     MessageKind.ORDERED: sequencing.on_ordered,

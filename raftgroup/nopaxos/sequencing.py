@@ -1,6 +1,7 @@
-"""An entry's way from the leader through the sequencer into all logs, and the gaps that lost messages leave.
+"""Passes entries from the leader through the sequencer into all logs, and fills the gaps that lost messages
+leave.
 
-A follower that misses a slot asks the leader for a copy, see ``syncing.py``. A leader that misses one asks
+A follower that misses a slot asks the leader for a copy, see ``syncing.py``. A leader that misses a slot asks
 its peers. If they lack it too, it logs a no-op, and commits no later slot until a majority has the no-op.
 """
 
@@ -24,7 +25,8 @@ def propose(s: State, data: bytes, kind: int) -> Index | None:
     if s.uncommitted_bytes >= s.config.uncommitted_bytes_max:
         return None
     if kind == EntryKind.MEMBERSHIP:
-        if s.applied < lead.first:  # The log may have a previous leader's change.
+        # The log may still hold an unapplied membership change of a previous leader.
+        if s.applied < lead.first:
             return None
         lead.is_sealed = True
     ticket = Index(lead.next_ticket)
@@ -88,7 +90,9 @@ def on_submit(s: State, m: Message) -> None:
     if m.sender == s.leader != s.id:
         s.elapsed = 0  # On a busy connection, heartbeats wait behind submissions.
     if m.sender != s.id:
-        s.term_unsynced = False  # The leader has this replica's report, which left after a sync.
+        # The leader has received this replica's view report, which was sent after a sync. So the view is
+        # durable.
+        s.term_unsynced = False
     previous = Index(s.counter or m.commit)
     s.counter = previous + len(m.entries)
     entries = (
@@ -156,7 +160,7 @@ def log_held(s: State) -> None:
 
 
 def on_gap_request(s: State, m: Message) -> None:
-    """Sends the leader the entries that it lacks, if this log has them."""
+    """Sends the leader the entries that it lacks, if this replica's log has them."""
     entries = () if s.skipped == UNKNOWN else slice_after(s, m.index)
     send(
         s,
@@ -207,9 +211,9 @@ def decide(s: State, lead: Leading) -> None:
 
 
 def on_gap_reply(s: State, lead: Leading, m: Message) -> None:
-    """Handles a peer's reply to the leader's request for missing entries. If even the sequencer, the member
-    that numbered and distributed them, lacks them, no other replica is likely to have them, so the leader
-    fills the gap with no-ops."""
+    """Handles a peer's reply to the leader's request for missing entries. If even the sequencer, which
+    numbered and distributed the entries, lacks them, then probably no replica has them. The leader then fills
+    the gap with no-ops."""
     if m.entries:
         on_ordered(s, m)
     elif m.sender == lead.sequencer and m.index == s.log.last:

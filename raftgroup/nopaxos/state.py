@@ -27,8 +27,8 @@ from quorate.raftgroup.types import (
 
 UNKNOWN: Final = -1
 BYTES_A_TICK: Final = 16 << 10
-"""The throughput that one group can expect even on a busy link. Timeouts for large messages are based on
-it."""
+"""The throughput, in bytes per tick, that one group can expect even on a busy link. Timeouts for large
+messages are based on this value."""
 
 
 class Report(NamedTuple):
@@ -72,7 +72,7 @@ class Member:
         decreases."""
         self.logged = Index(0)
         """The last durable slot that the member has reported while it had all of the leader's no-ops. It may
-        lie beyond the end of the leader's log. Each new no-op resets it to 0."""
+        be beyond the end of the leader's log. Each new no-op resets it to 0."""
         self.is_up = False
         """Whether the member has reported where its log ends, and is still connected."""
         self.active = True
@@ -80,7 +80,7 @@ class Member:
         self.context = 0
         """The newest ReadIndex round that the member has confirmed."""
         self.is_awaited = False
-        """Whether the member's last report asked to be told of each commit at once."""
+        """Whether the member's last report asked the leader to send each new commit index at once."""
         self.told = Index(0)
         """The commit index in the last heartbeat to the member."""
         self.wants_copy = False
@@ -130,9 +130,10 @@ class Leading:
         self.firm = first
         """The last slot that members cannot get from the sequencer: ``first``, or a no-op."""
         self.is_sealed = False
-        """Whether a change of membership was proposed. It is the view's last entry."""
+        """Whether a change of membership was proposed in this view. No proposal may follow that change in the
+        same view."""
 
-        # As the sequencer's client.
+        # State for submitting proposals to the sequencer.
         self.pending: Final[dict[int, Entry]] = {}
         """The proposals that are not in the log yet, by ticket (the leader's serial number for a proposal).
         Until an entry is logged, its ``index`` field holds the ticket."""
@@ -153,16 +154,17 @@ class Leading:
         self.has_lost = False
         """Whether a submission was lost since a proposal last entered the log."""
 
-        # Gaps.
+        # State for filling gaps in the log.
         self.stamped: int = first
-        """The last slot that the sequencer is known to have given out."""
+        """The last log index that the sequencer is known to have assigned."""
         self.asked = 0
         """The missing slot that the peers were last asked for."""
         self.gap_ticks = 0
 
 
 class State(CommonState):
-    """Everything that a replica knows. ``term`` is its view, and ``vote`` that view's leader."""
+    """The complete consensus state of one NOPaxos replica. ``term`` is its view, and ``vote`` is that view's
+    leader."""
 
     __slots__ = (
         "acknowledge",
@@ -229,7 +231,7 @@ class State(CommonState):
         self.acknowledge = False
         """Whether the next Ready tells the leader where the log ends."""
 
-        # As the sequencer.
+        # State for the role of sequencer.
         self.opened_in: Final = self.term
         """The view in which this replica started. It must not be that view's sequencer, because it may have
         assigned slots before its restart, and no longer knows which."""
@@ -238,8 +240,8 @@ class State(CommonState):
 
         # View changes.
         self.trusted = NOBODY
-        """The leader or candidate that this replica relies on. ``elapsed`` counts the ticks since its last
-        message."""
+        """The leader or candidate that this replica currently supports. ``elapsed`` counts the ticks since
+        the last message from it."""
         self.agreed: dict[ReplicaId, bool] = {}
         """The members that suspect the leader, too."""
         self.newest = Term(0)
@@ -259,7 +261,7 @@ class State(CommonState):
         """The sequencer that is being replaced. The candidate asks it for its report last, because the first
         voter to report becomes the next sequencer."""
         self.avoided: frozenset[ReplicaId] = frozenset()
-        """The members that should not be a sequencer, as the driver has named them."""
+        """The members that the driver has asked not to choose as the sequencer."""
 
 
 def become_follower(s: State) -> None:
@@ -287,7 +289,8 @@ def enter_view(s: State, view: Term) -> None:
 
 
 def follow(s: State, m: Message) -> None:
-    """Follows the sender, which leads this view."""
+    """Becomes a follower of the sender of ``m``, which is the leader of this view, and restarts the election
+    timer."""
     if s.leader != m.sender:
         if s.leader != NOBODY:
             raise InvariantViolation(f"view {s.term} is led by {s.leader} and by {m.sender}")

@@ -1,5 +1,6 @@
-"""Synchronisation: followers tell what they have logged, and the leader sends what they lack, commits, and
-tells them with its heartbeats up to where they may apply. A follower whose clients wait is told at once.
+"""Keeps the followers in sync with the leader. Followers report what they have logged. The leader sends the
+entries that they lack, commits, and sends the commit index with its heartbeats. A follower at which clients
+are waiting gets the commit index at once.
 
 One kind of message, COPY, brings a follower a new view's log, a no-op, or the slots of a gap.
 """
@@ -98,7 +99,7 @@ def on_logged(s: State, lead: Leading, p: Member, m: Message) -> None:
     if m.context == s.skipped + 1:
         p.logged = max(p.logged, m.index)
         if p.id == lead.sequencer and m.index > lead.stamped:
-            # The sequencer sent its ORDERED message before this one, so that message was lost.
+            # The sequencer sent ORDERED for these slots before this report, so the ORDERED message was lost.
             lead.stamped = m.index
             decide(s, lead)
     p.wants_copy = m.reject or p.match < lead.firm
@@ -145,7 +146,7 @@ def copy(s: State, lead: Leading, p: Member) -> None:
     if not entries:
         p.needs_snapshot = True
         return
-    # A large copy may still be on a slow link, so each repetition gets twice the time.
+    # A large COPY message may still be in transit on a slow link, so each retry doubles the timeout.
     p.repeats = min(p.repeats + 1, _DOUBLINGS_MAX) if p.match < p.copied else 0
     p.wants_copy, p.copied = False, entries[-1].index
     p.copy_ticks = 1 + ((ticks_to_send(entries) - 1) << p.repeats)
@@ -177,13 +178,15 @@ def send_heartbeats(s: State, lead: Leading) -> None:
 
 
 def is_untold(s: State, p: Member) -> bool:
-    """Whether clients wait at a member that could apply more than it has been told."""
+    """Returns whether the member ``p`` should be sent the commit index now: clients are waiting at that
+    member, and it has committed entries that it does not yet know to be committed."""
     return p.is_awaited and p.told < s.commit and p.told < p.match
 
 
 def tell_awaited(s: State, p: Member) -> None:
-    """Sends a member the commit index. The heartbeat names no later entry, since the member would ask for a
-    copy of what the sequencer is about to deliver."""
+    """Sends a member the commit index in a heartbeat. The heartbeat does not announce the leader's newest
+    entries, because the member would then request a copy of entries that the sequencer is about to
+    deliver."""
     _send_heartbeat(s, p, max(p.match, s.commit), 0, needs_no_reply=True)
 
 

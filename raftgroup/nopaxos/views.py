@@ -1,6 +1,6 @@
 """View changes, which replace the leader, the sequencer or the members.
 
-View *v* belongs to voter *v* mod *n*. A voter that suspects the leader, and finds that a majority does,
+View *v* belongs to voter *v* mod *n*. A voter that suspects the leader, and finds that a majority agrees,
 begins its own next view. The others stop logging, and report their logs. The candidate merges the logs of the
 newest view into its own log. It first takes the log with the highest firm slot (see ``Report.firm``), so that
 no-ops win, and then the further slots of the longest log. It begins the view with an empty entry, and chooses
@@ -62,7 +62,7 @@ def suspect(s: State) -> None:
 
 def on_suspect(s: State, m: Message) -> None:
     """Replies to a voter that suspects the leader, if this replica agrees. It does not agree if it is a
-    leader or candidate itself, or has recently heard from another one."""
+    leader or candidate itself, or has recently heard from another leader or candidate."""
     is_waiting = s.trusted not in (NOBODY, m.sender) and s.elapsed < s.config.election_ticks
     if not is_waiting and s.role not in (Role.LEADER, Role.CANDIDATE):
         s.messages.append(Message(MessageKind.SUSPECT_REPLY, s.id, m.sender, Term(0), hint=Index(s.term)))
@@ -150,7 +150,7 @@ def on_view_request(s: State, m: Message) -> None:
 def on_view_report(s: State, m: Message) -> None:
     """On a candidate: records a voter's report of its log, and continues the view change."""
     if s.role == Role.CANDIDATE and m.sender not in s.reports:
-        s.term_unsynced = False  # The request left after a sync.
+        s.term_unsynced = False  # The request was sent after a sync, so the view is durable.
         s.reports[m.sender] = Report(m.log_term, m.hint, m.index, m.commit, m.reject)
         proceed(s)
 
@@ -159,7 +159,7 @@ def on_view_report(s: State, m: Message) -> None:
 
 
 def proceed(s: State) -> None:
-    """Takes a candidate's next step in a view change. Once a majority of the voters has described its logs,
+    """Takes a candidate's next step in a view change. Once a majority of the voters has reported its logs,
     the candidate fetches the entries that it lacks from them, and then becomes the leader."""
     if s.role != Role.CANDIDATE or s.is_fetching:
         return
@@ -230,7 +230,8 @@ def on_fetched(s: State, m: Message) -> None:
 
 
 def _choose_sequencer(s: State) -> ReplicaId:
-    """Returns the first voter that has answered the candidate, and neither is avoided nor declines.
+    """Chooses the sequencer of the new view: the first voter that answered the candidate, unless the driver
+    wants to avoid that voter or the voter has declined the role.
 
     If there is none, the candidate takes the role itself, rather than wait for a voter that may be down. So
     one view change always gets rid of an avoided sequencer. A candidate that is no voter cannot do that,

@@ -1,8 +1,8 @@
 """Ends the blocking calls that wait for overdue requests; see ``router/client/overdue.py``.
 
-Calls set no timers. While any call runs, one task looks at all requests. A request knows the calls that wait
+Calls set no timers. While any call runs, one task polls all requests. A request knows the calls that wait
 for it from the context variable ``WAITERS``. A call that waits for its turn has no request yet, so its time
-runs while an earlier call in its lane gets no answer.
+runs while an earlier call in its lane (the same thread and primitive) gets no answer.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.router.client.overdue import Overdue
 
 
 class CallTimeout:
-    """The ``call_timeout`` of one client. It belongs to the client's thread."""
+    """Enforces the ``call_timeout`` of one blocking client. Only the client's thread may use it."""
 
     def __init__(
         self, seconds: float, driver: ClientDriver, tasks: trio.Nursery, cancel: Callable[[Call], object]
@@ -31,13 +31,16 @@ class CallTimeout:
         self._calls: Final[set[Call]] = set()
         self._is_looking = False
         self._held_up: dict[Call, float] = {}
-        """For how long each call's lane has been silent."""
+        """For each call, the seconds for which its lane (the calls of its thread on its primitive) has had no
+        answer."""
         self._ended_lanes: set[object] = set()
-        """The lanes in which the last look has ended a call. The next call's request is new, but as late."""
+        """The lanes in which the last poll timed out a call. They still count as unanswered: the next call in
+        such a lane sends a new request, but has already waited just as long."""
         driver.has_call_timeout = True
 
     def begin(self, call: Call) -> None:
-        """Applies the timeout to a call that has none of its own."""
+        """Starts tracking a call. The timeout applies only if the call has no timeout of its own and is not
+        exempt."""
         is_limited = call.timeout is None and not call.outlasts_outages
         may_hold_up = (
             call.future is not None and call.turn is not None and call.turn.kind not in (WAIT, READ_AND_WAIT)
@@ -50,7 +53,7 @@ class CallTimeout:
                 Context().run(self._tasks.start_soon, self._look_on)
 
     def end(self, call: Call) -> None:
-        """Forgets a call. The tasks that it has started may go on."""
+        """Stops tracking a call. Tasks that the call has started may continue."""
         self._calls.discard(call)
         if call.waiters is not None:
             call.waiters.clear()
