@@ -13,8 +13,8 @@ For example, the syncs of n1 stop, and n2 and n3 report no lag. After 2 s, n1 re
 others elect leaders at once. If n2 dies later, n1 rejoins: a slow majority is better than none. Otherwise it
 rejoins after two quick syncs in a row.
 
-The trap is a fixed limit. When all disks are slow, all nodes would resign, and elections need syncs too. So
-the rule compares disks, and a group that depends on a slow disk gives its elections more time.
+A fixed limit would not work. When all disks are slow, all nodes would resign, and elections need syncs too.
+So the rule compares disks, and a group that depends on a slow disk gives its elections more time.
 
 A write that blocks the engine's own thread needs none of this: the node falls silent, and its peers replace
 it (``presence.py``).
@@ -45,7 +45,8 @@ at this interval."""
 SLOWER_TIMES: Final = 3
 """A replica is sidelined only if its disk is this many times slower than those of a quorum."""
 ELECTION_SYNCS: Final = 3
-"""An election waits for the syncs of the vote request, the vote, and the leader's first entry."""
+"""The number of consecutive syncs that an election waits for: those of the vote request, the vote, and the
+leader's first entry."""
 LAG_REPORTS: Final = ReplicaId(0xFFFF_FFFF)
 """A reserved replica id for reports of disk lag. A heartbeat to this id carries the sender's lag in ``hint``,
 and sets ``reject`` if the sender has sidelined replicas. Older releases drop the heartbeat, since no replica
@@ -84,7 +85,7 @@ class WriteTimer:
         if self._is_waiting():
             self.wait_ms += elapsed_ms
             return
-        # A quick sync begins and ends between two ticks.
+        # Also count a quick sync that began and ended between two ticks, and so was never timed.
         if self._is_timing or writer.synced_round > self._synced_round:
             self._previous_ms = (self._previous_ms[1], self.wait_ms)
             self.wait_ms = self.idle_ms = 0
@@ -128,7 +129,7 @@ class HungDisks:
         """For each peer that has reported a slow disk: its latency in ms, and ``_ran_ms`` at the time of the
         report."""
         self._extended: list[GroupDriver] = []
-        """The replicas whose elections have extra time."""
+        """The replicas whose election timeouts are extended because of slow disks."""
         self.hung_ms = 0
         """The lag of this node's disk if it hangs; otherwise 0."""
         self.is_sidelined = False

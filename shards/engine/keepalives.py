@@ -1,11 +1,11 @@
 """Buffers routine keepalives briefly, so that they are confirmed in batches.
 
-A group confirms a lease only after a ReadIndex round. For a single keepalive that wakes three nodes twice,
-while keepalives that begin together share the round's packets, across all groups.
+A group confirms a lease only after a ReadIndex round. For a single keepalive, that round wakes three nodes
+twice. Keepalives that are handled together share the round's packets, across all groups.
 
-A client states the allowed delay in the frame's blob, and sends the frame that much earlier. So its lease is
-at no time closer to its end than with a prompt answer. The node treats the frame as if it had arrived later,
-which any network may cause. So the wait needs no clock that another node or the client agrees with.
+A client states the allowed delay in the frame's blob, and sends the frame that much earlier. So its lease
+never gets closer to expiry than it would with a prompt answer. The node treats the frame as if it had arrived
+later, which any network may cause. So the wait needs no clock that another node or the client agrees with.
 """
 
 from __future__ import annotations

@@ -81,7 +81,8 @@ class PeerChanges:
         self.greetings: Final = Greetings(context.groups, self.quiescence.wake)
 
     def up(self, now_ms: int, node: NodeId, boot_id: bytes, levels: Levels) -> None:
-        """A peer has connected. Wakes the groups led here that have a replica on it."""
+        """Handles a peer that has connected. Wakes the groups that this node leads and that have a replica on
+        the peer."""
         if self._connected.get(node, boot_id) != boot_id:
             self.down(now_ms, node)  # The peer has restarted, and leads nothing any more.
         if node not in self._connected:
@@ -120,9 +121,9 @@ class PeerChanges:
                 self._groups.touch(driver)
 
     def silent(self, node: NodeId) -> None:
-        """Handles a peer that is connected but has stopped sending. Groups that lose their leader or their
-        quorum with it wake or queue for an election. Requests that were forwarded to it fail, so that clients
-        retry them."""
+        """Handles a peer that is connected but has stopped sending. Groups that thereby lose their leader or
+        their quorum are woken, or queued for an election. Requests that were forwarded to it fail, so that
+        clients retry them."""
         self._answer_lost(self._forwarding.peer_silent(node))
         self.elections.nodes_changed()
         for driver in self._groups.all.values():

@@ -89,7 +89,7 @@ class PeerSections:
             if self._lost_ppm and self._random.randrange(0, 1_000_000) < self._lost_ppm:
                 return
             nodes = driver.leadership.nodes
-            if message.sender not in nodes:  # Group 0's state here is older than that replica.
+            if message.sender not in nodes:  # The sender is newer than this node's state of group 0.
                 nodes[message.sender] = node
             if driver.step(message) or driver.is_quiesced:
                 self._groups.active[group] = driver

@@ -1,6 +1,6 @@
 """Tracks which peers are alive. Nodes watch one another, so that quiesced groups need not.
 
-Each node tells its peers several times a second that it lives, whatever its groups do. When a peer's
+Each node tells its peers several times a second that it is alive, whatever its groups do. When a peer's
 connection is lost, when it has restarted, or when it is silent for an election timeout, the groups that it
 led wake and elect another leader.
 
@@ -57,7 +57,7 @@ class Presence:
         self._silence.update(dict.fromkeys(self._silence, 0))
 
     def peer_up(self, node: NodeId) -> None:
-        """A peer has connected."""
+        """Notes that a peer has connected, and resets the tracking of its silence."""
         self._silent.discard(node)
         self._silence.pop(node, None)
         self.update(node)
@@ -71,7 +71,7 @@ class Presence:
             self.present.discard(node)
 
     def peer_down(self, node: NodeId) -> None:
-        """A peer's connection is lost."""
+        """Notes that the connection to a peer is lost, and forgets its silence and its disk shortage."""
         self.present.discard(node)
         self._silence.pop(node, None)
         self._disk.of_peers.pop(node, None)
@@ -91,7 +91,7 @@ class Presence:
         """Handles ``SIGN_OF_LIFE``, the periodic message by which a peer shows that it is running. From now
         on, the peer counts as failed if it sends nothing for an election timeout."""
         self._silence[node] = 0
-        self._disk.of_peers.pop(node, None)  # If it still lacks space, that report comes next.
+        self._disk.of_peers.pop(node, None)  # A peer that still lacks space reports that next.
 
     def lacks_space(self, node: NodeId, report: Message) -> None:
         """Records that a peer is short of disk space. ``report`` is a heartbeat message to the reserved

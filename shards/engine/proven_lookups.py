@@ -15,9 +15,9 @@ flag ``deleting``, which gives its client no more than a cached id does.
 Nothing proves that a name is missing, or that a pinned primitive still exists. These lookups are refused like
 all other requests, and so are those whose hint finds no open partition.
 
-The trap: after a refusal, a client sends all its requests to that group again, and ignores the answers to the
-earlier copies. With any other call waiting for the group, it would never see a proven answer. So the group's
-refusals wait for the proofs that are under way.
+One complication: after a refusal, a client sends all its requests to that group again, and ignores the
+answers to the earlier copies. With any other call waiting for the group, it would never see a proven answer.
+So the group's refusals wait for the proofs that are in progress.
 """
 
 from __future__ import annotations
@@ -47,17 +47,21 @@ from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
 PROOF_MS: Final = 1000
-"""How long a proof may take at the default election timeout. A client waits 1.5 s for an answer."""
+"""How long the search for an open partition that confirms a name may take, at the default election timeout. A
+client waits 1.5 s for an answer."""
 LEAD_MS: Final = 50
-"""How long refusals wait after a proven answer, which may still have to pass a check of rights."""
+"""How long a group's refusals are delayed after a proven answer. That answer must reach the client first, and
+may still have to pass an access check."""
 PROOFS_MAX: Final = 256
 PROBES_MAX: Final = 16
-"""The maximum number of proofs under way on a node, and of unanswered reads for one proof."""
+"""``PROOFS_MAX`` limits the proofs in progress on a node. ``PROBES_MAX`` limits the unanswered reads of one
+proof."""
 _NEVER_MS: Final = 1 << 60
 
 
 class _Proof:
-    """The search for an open partition of one primitive."""
+    """The search for an open partition of one primitive. Finding one proves that a possibly stale catalog
+    entry for the primitive is still valid."""
 
     __slots__ = ("answer", "asked", "is_over", "lookups", "next", "partitions", "primitive")
 
@@ -66,7 +70,7 @@ class _Proof:
         self.partitions: Final = partitions
         self.answer: Final = answer
         self.lookups: Final[list[tuple[Origin, bytes]]] = []
-        """The lookups that wait for the proof, each with the refusal that it gets if there is none."""
+        """The lookups that wait for the proof, each with the refusal that it gets if the proof fails."""
         self.next = 0
         """The first partition that was not asked yet."""
         self.asked: Final[set[int]] = set()
@@ -75,7 +79,7 @@ class _Proof:
 
 
 class _Batch:
-    """The requests of one round for one group."""
+    """The requests that arrived in one round for one group that has no reachable leader."""
 
     __slots__ = ("due_ms", "group", "has_proven", "is_searching", "proofs", "refusals")
 
@@ -84,15 +88,16 @@ class _Batch:
         self.proofs: Final[dict[PrimitiveId, _Proof]] = {}
         self.refusals: Final[list[tuple[Origin, bytes]]] = []
         self.is_searching = True
-        """Whether one of the proofs may be under way."""
+        """Whether any of the batch's proofs may still be in progress."""
         self.has_proven = False
         self.due_ms = 0
-        """When the refusals leave."""
+        """The time at which the batch's refusals are sent."""
 
 
 class ProvenLookups:
-    """Refuses the requests for which a local replica reaches no leader, except for the lookups that it can
-    prove."""
+    """Refuses requests for groups whose local replica reaches no leader. Lookups of a name are the exception:
+    they are answered from the local replica if a partition in another group proves that its entry is still
+    valid."""
 
     def __init__(
         self,
@@ -111,7 +116,7 @@ class ProvenLookups:
         self._next = 0
         self._proofs = 0
         self.due_ms = _NEVER_MS
-        """When :meth:`round` has work, even if nothing arrives."""
+        """The time at which :meth:`round` next has work, even if no request or answer arrives."""
 
     @property
     def is_idle(self) -> bool:
@@ -122,7 +127,9 @@ class ProvenLookups:
         """Answers a request for the group of ``driver``, which reaches no leader. The answer is ``refusal``,
         unless the request is a lookup that can be proven."""
         is_lookup = _is_lookup(record)
-        if origin.connection < 0 and not is_lookup:  # A node's own lookups stand for those of its clients.
+        # Refuse this node's internal requests at once, except lookups, which it makes on behalf of its
+        # clients.
+        if origin.connection < 0 and not is_lookup:
             self._outbox.answer(origin, refusal)
             return
         batch = self._new.get(driver.group)
@@ -133,12 +140,14 @@ class ProvenLookups:
         (batch.refusals if proof is None else proof.lookups).append((origin, refusal))
 
     def _proof_for(self, batch: _Batch, driver: GroupDriver, record: bytes) -> _Proof | None:
-        """Returns the proof that a lookup needs; None if this replica has no hint that could be proven."""
+        """Returns the proof that a lookup must wait for, and creates it if necessary. Returns None if this
+        replica has no catalog entry that a partition could confirm, or if too many proofs are in progress."""
         try:
             query = decode_query(record)
         except BadRecord:
             return None
-        if len(query.args) != 2:  # Settings change, so no partition proves them.
+        # The lookup also asks for settings. These can change, so no partition proves them.
+        if len(query.args) != 2:
             return None
         code, _, result = decode_answer(driver.applier.query(query))
         if code != Code.OK:
@@ -188,7 +197,8 @@ class ProvenLookups:
             self._outbox.answer(origin, refusal)
 
     def _probe(self, batch: _Batch, proof: _Proof) -> None:
-        """Asks more partitions whether they are open. Ends the proof if none is left to ask or to answer."""
+        """Asks further partitions whether they are open. Ends the proof as failed once all partitions have
+        been asked and have answered."""
         shard_map = self._cluster.shard_map
         while shard_map is not None and proof.next < proof.partitions and len(proof.asked) < PROBES_MAX:
             partition = proof.next
@@ -196,7 +206,8 @@ class ProvenLookups:
             slot = slot_of_partition(shard_map.salt, proof.primitive, partition)
             if shard_map.group(slot) == batch.group:
                 continue
-            # A catalog's query opens no partition, in any release. An open one answers TYPE_MISMATCH.
+            # Probe with a catalog query, since in no release does that open a partition. A partition that is
+            # already open answers TYPE_MISMATCH.
             query = lookup_id_query(slot, shard_map.epoch(slot), proof.primitive.revision)
             probe = encode_query(query._replace(primitive=proof.primitive, partition=partition))
             self._next += 1

@@ -27,7 +27,7 @@ class Quiescence:
     """Quiesces the groups of a node, and wakes them."""
 
     def __init__(self, context: NodeContext, present: set[NodeId]) -> None:
-        """``present``: this node and the peers that are up. The caller keeps this set up to date."""
+        """``present`` is the set of this node and the peers that are up. The caller keeps it up to date."""
         self._groups: Final = context.groups
         self._present: Final = present
         self._tick_ms: Final = context.settings.tick_ms
@@ -75,14 +75,15 @@ class Quiescence:
         due_ms = driver.due_ms()
         if due_ms is None:
             return
-        # Timers that are due already may wait for their group's turn.
+        # Wake no sooner than the next tick, because overdue timers may be waiting for their group's turn to
+        # fire.
         due_ms = max(due_ms, now_ms + self._tick_ms)
         if driver.wakes_ms is None or due_ms < driver.wakes_ms:
             driver.wakes_ms = due_ms
             heapq.heappush(self._due, (due_ms, driver.group))
 
     def take_due(self, now_ms: int) -> list[GroupDriver]:
-        """Returns the quiesced groups that have a timer or lease to expire."""
+        """Returns the quiesced groups in which a timer or a lease is due to expire."""
         drivers: list[GroupDriver] = []
         while self._due and self._due[0][0] <= now_ms:
             at_ms, group = heapq.heappop(self._due)

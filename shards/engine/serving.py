@@ -32,7 +32,8 @@ from quorate.shards.replica.telemetry.journal import Journal
 
 
 class Serving:
-    """Access control, watches, status and administration, and the dispatch of requests to them."""
+    """Creates and holds the parts that serve clients and operators: access control, watches, status and
+    administration, and the dispatcher that passes requests to them."""
 
     def __init__(
         self,
@@ -192,12 +193,12 @@ class Serving:
         self.access.tick(now_ms)
 
     def opened(self, connection: int, caller: Caller) -> None:
-        """A client has completed its handshake."""
+        """Registers a client that has completed its handshake."""
         self._clients.callers[connection] = caller
         self.access.opened(connection, caller)
 
     def closed(self, connection: int) -> None:
-        """A client's connection has closed."""
+        """Tells all parts that a client's connection has closed, so that they drop its state."""
         self._clients.closed(connection)
         self.access.closed(connection)
         self._audited.closed(connection)

@@ -3,9 +3,9 @@
 Frontends gather the facts and show the findings. The planner may import this folder.
 
 - ``facts.py``, ``rates.py``: the input
-- ``readiness.py``: whether one node serves
+- ``readiness.py``: whether one node is ready to serve clients
 - ``copies.py``, ``progress.py``: whether each group could lose a host
-- ``copying.py``: how far copies of data are, and which disks lack room for them
+- ``copying.py``: the progress of snapshots and slot moves, and which disks lack room for them
 - ``waits.py``: which node a command is waiting for
 - ``reservations.py``: which group a stuck transaction is waiting for
 - ``wording.py``: the output

@@ -1,4 +1,5 @@
-"""Judges from the answers of all nodes which groups have a leader, and which could lose a host now."""
+"""Determines from all nodes' statuses which groups have a leader, and which would survive the loss of a host
+now."""
 
 from __future__ import annotations
 
@@ -101,7 +102,8 @@ def led_groups(
 
 
 def links_of(statuses: Statuses) -> dict[tuple[int, int], bool]:
-    """For each node that has answered, and each other node: whether the first is connected to the second."""
+    """Maps each pair (node, peer) to whether the node reports a connection to the peer. Only nodes that have
+    answered appear as the first item."""
     return {
         (node, peer["node"]): peer["connected"]
         for node, status in statuses.items()
@@ -137,7 +139,7 @@ def _lacking(statuses: Statuses, replicas: Mapping[int, Sequence[int]]) -> list[
             needed[replica["group"]] = max(
                 replica["commit"] - LAG_MAX, replica["first"] - 1, needed.get(replica["group"], 0)
             )
-    # A node with very many groups leaves some out.
+    # A node with very many groups omits some from its status, so its replicas cannot be judged.
     partial = {node for node, status in statuses.items() if status.get("groups_left_out")}
     return [
         (node, group)

@@ -1,4 +1,5 @@
-"""Findings about copies of data: how far they are, and which disks have no room for them."""
+"""Health findings about snapshots and slot moves: their progress, and the disks that have no space for
+them."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ _REMEDY: Final = "Copying goes on by itself once you free space there, or enlarg
 
 
 def _mib(size: int) -> str:
-    """Rounds up, so that freeing that much is enough."""
+    """Formats a size in bytes as MiB. Rounds up, so that freeing the amount shown is enough."""
     return f"{-(-size // _MIB):,} MiB"
 
 
@@ -29,8 +30,8 @@ def _progress(copies: Sequence[IncomingCopy]) -> str:
 
 
 def moved_bytes(nodes: Sequence[NodeRow]) -> dict[int, IncomingCopy]:
-    """The progress of each large slot move, by its id. All nodes of the receiving group report it, and one
-    without room counts."""
+    """Returns the progress of each large slot move, by move id. All nodes of the receiving group report the
+    move; the report of a node that waits for disk space takes precedence."""
     copies = sorted((copy for node in nodes for copy in node["copies"]), key=lambda copy: copy["waits"])
     return {copy["move"]: copy for copy in copies if copy["move"] is not None}
 
@@ -55,7 +56,8 @@ def about_snapshots(nodes: Sequence[NodeRow]) -> list[Reason]:
 
 
 def about_room(nodes: Sequence[NodeRow], cluster: Cluster | None) -> list[Reason]:
-    """Returns a finding for each host whose disk keeps a copy from starting."""
+    """Returns a finding for each host whose lack of disk space keeps a snapshot or slot move from
+    starting."""
     needed: dict[str, int] = {}
     wanted: dict[str, int] = {}
     for node in nodes:  # The processes of a host usually share its disk.
@@ -90,7 +92,8 @@ def about_room(nodes: Sequence[NodeRow], cluster: Cluster | None) -> list[Reason
 
 
 def copy_delay(cluster: Cluster | None) -> str:
-    """Says when other nodes get the replicas of the host that is down; empty if they will not."""
+    """Returns a sentence that says when the replicas of a host that is down will be copied to other nodes.
+    Returns an empty string if no such copying is scheduled."""
     if cluster is None or cluster["paused"] or not (left := cluster.get("copy_in_s")):
         return ""
     seconds = round(max(left.values()))

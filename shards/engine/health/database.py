@@ -21,7 +21,8 @@ def about_database(database: Database) -> list[Reason]:
             )
         )
     size, bound = database["journal_bytes"], database["journal_bound_bytes"]
-    # Space that a long dump has once needed stays in the files, and is used again.
+    # Warn only while the journal grows. Space that it once needed during a long dump stays in the files, and
+    # is reused.
     if size is not None and bound is not None and size > 2 * bound and database["journal_grows"]:
         findings.append(
             Reason(

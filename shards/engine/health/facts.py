@@ -42,7 +42,7 @@ class NodeRow(NodeLoad):
     dashboard: str | None
     release: str | None
     level: int | None
-    """The highest feature level that its release supports."""
+    """The highest feature level that the node's release supports."""
     alarms: list[Alarm]
     failed_calls: list[FailedCalls]
     differing: list[DifferingGroup]
@@ -63,16 +63,16 @@ class Settings(TypedDict, total=False):
     full: dict[str, list[str]]
     stale_counts: int
     unused_level: int | None
-    """A feature level that all nodes know, but that the cluster does not use yet."""
+    """A feature level that all nodes support, but that the cluster does not use yet."""
 
 
 class Copies(NamedTuple):
     """The health check's summary of which groups have missing, lagging or badly placed replicas."""
 
     misplaced: Mapping[str, Sequence[int]] = MappingProxyType({})
-    """By :class:`Rule`: the groups whose voters break it."""
+    """For each placement :class:`Rule`: the groups whose voters break it."""
     incomplete: Sequence[int] = ()
-    """The groups that might stop if a host stops now."""
+    """The groups that might become unavailable if one host stops now."""
     is_stuck: bool = False
     """Whether a group cannot elect a leader until a node returns."""
     behind: Mapping[str, Sequence[int]] = MappingProxyType({})
@@ -81,7 +81,7 @@ class Copies(NamedTuple):
     have_majorities: bool = False
     """Whether every group is known to have a majority on connected nodes."""
     catching_up: Mapping[str, Sequence[int]] = MappingProxyType({})
-    """By node: the groups in which its replica is missing or behind."""
+    """For each node's name: the groups in which that node's replica is missing or behind."""
 
 
 def process_levels(database: Database) -> dict[int, int | None]:
@@ -101,5 +101,5 @@ def older_nodes(levels: Mapping[int, int | None]) -> set[int]:
 
 
 def has_lost_its_name(node: NodeRow | ClusterMember) -> bool:
-    """Whether the cluster has renamed a lost node, since a new one has taken its name."""
+    """Whether ``node`` is a lost node that the cluster has renamed, because a new node has taken its name."""
     return node["name"].endswith(f".{node['node']}")

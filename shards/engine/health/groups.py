@@ -10,7 +10,7 @@ from quorate.shards.engine.health.rates import GroupLoad
 from quorate.shards.engine.health.wording import Reason, name_groups
 
 LAG_MAX: Final = 10_000
-"""Entries that a replica may lack before it counts as a problem."""
+"""How many entries a replica may lag behind before the health check warns about it."""
 
 
 def about_groups(
@@ -27,7 +27,8 @@ def about_groups(
                 "groups",
             )
         )
-    # A replica is far behind until its whole snapshot has arrived. Another finding says how far that is.
+    # Skip groups with a snapshot in progress. Their replica is far behind until the whole snapshot has
+    # arrived, and another finding reports that progress.
     copied = {copy["group"] for node in nodes for copy in node["copies"] if copy["move"] is None}
     lagging = [
         group["group"] for group in groups if group["behind"] > LAG_MAX and group["group"] not in copied

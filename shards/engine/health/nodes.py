@@ -55,7 +55,7 @@ def about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
                     findings.append(
                         Reason("warning", f"The disk of {node['name']} hangs.", _HUNG, "nodes", delays=True)
                     )
-            elif name != "groups":  # about_groups() reports the problems of groups.
+            elif name != "groups":  # Problems of groups have their own findings, in groups.py.
                 findings.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
         for warning in node["warnings"]:
             findings.append(Reason("warning", f"{node['name']}: {warning}.", "", "nodes"))
@@ -104,7 +104,8 @@ def about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
 
 
 def _about_failed_calls(nodes: Sequence[NodeRow]) -> list[Reason]:
-    """One finding for each state machine, although each of its replicas reports it."""
+    """Returns a warning for each state machine that has failed timers or hooks. Each replica reports them, so
+    duplicates are merged."""
     machines = {one["machine"]: one for node in nodes for one in node["failed_calls"]}
     findings = []
     for name in sorted(machines)[:FAILING_NAMED_MAX]:

@@ -47,8 +47,8 @@ def about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
 
 
 def about_shared_hosts(nodes: Sequence[ClusterMember]) -> list[Reason]:
-    """Reports pods that run on the same Kubernetes host. There may be no other host, so the finding raises no
-    alert."""
+    """Reports pods that run on the same Kubernetes host. The finding raises no alert, because there may be no
+    other host for them."""
     pods_by_host: dict[str, set[str]] = {}
     for node in nodes:
         host = node["labels"].get(KUBERNETES_HOST)
@@ -100,7 +100,7 @@ def about_absent(cluster: Cluster) -> list[Reason]:
 
 
 def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
-    """Returns health findings about nodes that were given up as lost or are being removed, and whose replicas
+    """Returns health findings about nodes that are marked as lost or are being removed, and whose replicas
     no other node can take. Also reports if groups have too few replicas as a result. ``leaderless`` lists the
     groups without a leader, which cannot replace any replica."""
     if leaderless:  # Groups without a majority cannot replace replicas.
@@ -147,7 +147,8 @@ def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
                 delays=True,
             )
         )
-    # Report missing copies only if nodes have gone. A cluster that was always this small is so on purpose.
+    # Report missing copies only if nodes have left or were lost. A cluster that was always this small is
+    # assumed to be intended.
     if not findings and (lost or leaving or cluster.get("nodes_left")):
         has = "will have" if leaving else "has"
         findings.append(

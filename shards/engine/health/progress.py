@@ -1,8 +1,8 @@
 """Distinguishes a replica that lags briefly from a replica that is stuck.
 
 A single poll cannot do that, since both lack a few entries. So by a later poll, each replica must have
-applied what its group had committed at an earlier poll. One that fails is *late*. It is *stuck* only if it
-also gets no data: a large copy takes minutes, and a replica may wait behind the copies of other groups.
+applied what its group had committed at an earlier poll. A replica that has not is *late*. It is *stuck* only
+if it also gets no data: a large copy takes minutes, and a replica may wait behind the copies of other groups.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ class _Debt(NamedTuple):
     since_s: float
     applied: int
     advanced_s: float
-    """When it last applied an entry, or its node or its leader last copied data."""
+    """When the replica last applied an entry, or when its node or its leader last copied data."""
 
 
 def _copying(status: NodeStatus) -> object:
-    """A value that changes whenever the node sends or receives a part of a snapshot."""
+    """Returns a value that changes whenever the node sends or receives a part of a snapshot."""
     transfers = [transfer for replica in status["groups"] for transfer in replica["snapshots"]]
     return status.get("snapshots", {}), transfers
 
@@ -85,7 +85,8 @@ class ReplicaProgress:
         return {group for (_, group), debt in self._debts.items() if debt.since_s <= limit_s}
 
     def stuck(self, now_s: float, election_s: float | None) -> dict[int, list[int]]:
-        """Returns, for each node, the groups in which it is late and has got no data for that long."""
+        """Returns, for each node, the groups in which its replica lags and has made no progress for
+        ``TIMEOUTS`` election timeouts."""
         groups_by_node: dict[int, list[int]] = {}
         for (node, group), debt in sorted(self._debts.items()):
             if debt.advanced_s <= _limit_s(now_s, election_s):

@@ -1,4 +1,4 @@
-"""The load of nodes and groups, from two surveys of the statuses of all nodes. For ``quorate top`` and the
+"""Computes the load of nodes and groups from two polls of all nodes' statuses, for ``quorate top`` and the
 dashboard."""
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ class Frame(TypedDict):
     nodes: list[NodeLoad]
     groups: list[GroupLoad]
     database: NotRequired[Database | None]
-    """Missing for a Raft cluster; None if no process of a database answers."""
+    """The state of the PostgreSQL database. The key is missing for a Raft cluster. The value is None if the
+    cluster runs on PostgreSQL but none of its processes answers."""
 
 
 def frame(nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, elapsed_s: float) -> Frame:
@@ -95,7 +96,8 @@ def frame(nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, el
 
 
 def database_of(statuses: Statuses) -> Database | None:
-    """The active process's view of the database; None for a Raft cluster, or if no process answered."""
+    """Returns the active process's view of the PostgreSQL database. Returns None for a Raft cluster, or if no
+    process answered."""
     return next((status["database"] for status in statuses.values() if "database" in status), None)
 
 
@@ -126,7 +128,7 @@ def _groups(
     reads = {} if before is None or elapsed_s <= 0 else _reads_since(before, statuses)
     rows: list[GroupLoad] = []
     for number, seen in sorted(replicas.items()):
-        # If two replicas claim to lead, the later term is right.
+        # If two replicas claim to lead, the replica with the higher term is the leader.
         leading = max(
             ((node, replica) for node, replica in seen if replica["role"] == "leader"),
             key=lambda pair: pair[1]["term"],
@@ -173,7 +175,7 @@ def _reads_since(before: Statuses, now: Statuses) -> dict[int, int]:
 
 
 def furthest_commits(statuses: Statuses) -> dict[int, int]:
-    """The highest commit index of each group, at any replica."""
+    """Returns the highest commit index that any replica of each group reports."""
     commits: dict[int, int] = {}
     for status in statuses.values():
         for group in status["groups"]:

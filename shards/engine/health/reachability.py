@@ -1,4 +1,4 @@
-"""Findings about nodes that do not respond, and about cut links."""
+"""Health findings about nodes that do not respond, and about broken network links."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def about_away(
                 delays=True,
             )
         )
-    # A node that others reach is running. Replacing it would give up a healthy copy.
+    # Skip nodes that others can reach: they are running, and replacing them would discard a healthy copy.
     away = [node["name"] for node in nodes if node["name"] in away and not _is_reached(node, own)]
     # Skip nodes whose name a new node has taken, since they can never start again. Recognize them by name,
     # because only the leader of group 0 reports which nodes are lost.
@@ -112,7 +112,7 @@ def about_away(
             if unused.issuperset(away)
             else f"Groups with replicas on {these} have fewer copies."
         )
-        # A new node could not get the data of a group without a majority.
+        # If a group has no majority, do not advise a replacement: a new node could not get that group's data.
         advice = (
             f"Start {it} with {its} old data, or repair the network. Only if that data is lost for good, see "
             "`quorate recover --help`."

@@ -50,7 +50,7 @@ def groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:
         return []
     lost = {other for other, member in state.members.items() if member.state == NodeState.LOST}
     host, taken_over = host_of_node(nodes[node].name), state.members[node].takes_over
-    # A lost node gets its id as a suffix when another one takes its name.
+    # A lost node gets its id as a name suffix when a new node takes its name.
     replaced = {
         other
         for other in lost

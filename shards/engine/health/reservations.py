@@ -1,6 +1,7 @@
-"""Finds the reservations of transactions across groups that are stuck, and the groups that they wait for.
+"""Finds stuck reservations of cross-group transactions, and the groups that these reservations wait for.
 
-The node words the finding itself, as one of its warnings, so the ``status`` of older releases prints it too.
+The node itself formats the finding, as one of its warnings, so the ``status`` of older releases prints it
+too.
 """
 
 from __future__ import annotations
@@ -14,22 +15,24 @@ from quorate.shards.engine.health.wording import join_names, name_groups
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 STUCK_MS: Final = 5000
-"""A healthy cluster ends each reservation sooner, even that of a dead client."""
+"""A reservation counts as stuck after this long. A healthy cluster ends every reservation sooner, even if its
+client has died."""
 WARNINGS_MAX: Final = 16
 
 
 def stuck_reservations(
     drivers: Iterable[GroupDriver], shard_map: ShardMap | None
 ) -> dict[GroupId, dict[GroupId, int]]:
-    """Counts them by deciding group, and then by the group of the reserved data. Only leaders count, since a
-    follower may not have applied a reservation's end yet."""
+    """Counts stuck transaction reservations, by the group that decides the transaction, and then by the group
+    that holds the reserved data. Only groups that this node leads are counted, since a follower may not have
+    applied a reservation's end yet."""
     found: dict[GroupId, dict[GroupId, int]] = {}
     for driver in drivers:
         applier = driver.applying.opened
         if applier is None or shard_map is None or not driver.leads:
             continue
         for slot, reserved in applier.two_phase.reservations.slots.items():
-            if applier.slots.is_frozen(slot):  # It waits for its move, which has its own finding.
+            if applier.slots.is_frozen(slot):  # The slot is being moved, and the move has its own finding.
                 continue
             moved = applier.slots.moved.get(slot)
             now_ms = applier.log_time_ms + (0 if moved is None else moved.offset_ms)
@@ -41,7 +44,7 @@ def stuck_reservations(
 
 
 def reservation_warnings(drivers: Iterable[GroupDriver], shard_map: ShardMap) -> list[str]:
-    """Returns a warning for each deciding group."""
+    """Returns a warning for each group whose decision stuck transaction reservations are waiting for."""
     stuck = stuck_reservations(drivers, shard_map)
     warnings = []
     for decider in sorted(stuck)[:WARNINGS_MAX]:

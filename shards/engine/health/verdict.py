@@ -1,4 +1,4 @@
-"""Whether the cluster is healthy, and the reasons, in words for operators.
+"""Decides whether the cluster is healthy, and explains why in words for operators.
 
 :func:`reasons` is the verdict of ``status``, ``top``, the dashboard and the alert ``QuorateNeedsAttention``.
 It includes what each node says at ``/readyz``.

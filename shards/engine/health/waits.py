@@ -1,8 +1,8 @@
 """Explains why a command is still waiting: names the node that holds it up, and the remedy.
 
 A command that cannot finish, and ``status --replicas`` when it fails, both print :func:`awaited`. Faults come
-first, in the words of ``status``. Then come the copies with their progress, and the nodes that are
-still doing their work.
+first, worded as in ``status``. Then come the snapshots and slot moves with their progress, and the nodes
+whose replicas are still catching up.
 """
 
 from __future__ import annotations

@@ -13,7 +13,8 @@ from quorate.shards.replica.system.hosts import host_of_node
 GROUPS_NAMED_MAX: Final = 6
 _GROUP_LIST: Final = re.compile(r"(?<= groups) \([\d, …]+\)")
 _NUMBER: Final = re.compile(r"(?<![^\s(])(?<![Gg]roup )\d[\d,]*(?:\.\d+)?(?<!,)(?![.:,-]?\d)")
-"""Matches a number at the start of a word, but not a group's, and no address, date or version."""
+"""Matches a number at the start of a word, unless it is a group id or part of an address, a date or a
+version."""
 
 
 class Reason(NamedTuple):
@@ -24,9 +25,9 @@ class Reason(NamedTuple):
     action."""
     text: str
     more: str = ""
-    """The consequence, or the advice."""
+    """The consequence of the finding, or advice on what to do about it."""
     page: str = ""
-    """The page of the dashboard that shows more."""
+    """The dashboard page that has the details."""
     names_data: bool = False
     """Whether the text names a namespace or a primitive. Metrics must not expose such names."""
     delays: bool = False
@@ -37,18 +38,19 @@ class Reason(NamedTuple):
 
     @property
     def details(self) -> str:
-        """All that people read after ``text``."""
+        """The text that is shown after the headline ``text``: the consequence or advice, and the
+        measurements."""
         return f"{self.more} {self.figures}".strip()
 
 
 def mask_numbers(text: str) -> str:
-    """Returns a text for a metric's label, with ``N`` for each measurement. Prometheus takes a changed label
-    for a new series, and restarts the alert's wait."""
+    """Replaces each measurement in ``text`` with ``N``, so that the text can be a metric's label. Prometheus
+    treats a changed label as a new series, which would restart the alert's pending period."""
     return _NUMBER.sub("N", _GROUP_LIST.sub("", text))
 
 
 def by_host(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:
-    """Shortens a list of node ``names``: if it has all nodes of a host, the host's name replaces them.
+    """Shortens a list of node ``names``: if the list has all nodes of a host, the host's name replaces them.
     ``nodes`` lists all nodes of the cluster."""
     partly = {host_of_node(node["name"]) for node in nodes if node["name"] not in names}
     return list(dict.fromkeys(name if host_of_node(name) in partly else host_of_node(name) for name in names))

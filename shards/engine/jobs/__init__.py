@@ -5,8 +5,9 @@
 - ``member_changes.py``, ``member_steps.py``: the members of each group
 - ``moves.py``, ``outgoing_moves.py``: slots that move to other groups
 - ``lookups.py``, ``deletions.py``: partitions that open, and primitives that are deleted
-- ``transaction_resolver.py``: what transactions across groups leave behind
+- ``transaction_resolver.py``: resolves cross-group transactions that their clients left unfinished
 - ``state_hashes.py``, ``hash_scheduler.py``, ``replica_comparisons.py``, ``machine_digests.py``: compare
   replicas
-- ``level_checks.py``: confirms the cluster's feature level before a replica refuses a command for it
+- ``level_checks.py``: confirms the cluster's feature level before a replica refuses a command that needs a
+  higher level
 """

@@ -16,8 +16,8 @@ rather than an administrator has drained it, it hands nothing over during a paus
 nodes also lose the role of sequencer (``sequencers.py``).
 
 Before a planned stop, ``Driver.hand_over`` (``shards/node/driver.py``) calls :meth:`LeaderBalancer.leave`,
-and waits until no group is left to hand over, at most for ``HAND_OVER_S``. Rounds go on meanwhile. Peers are
-not told of the stop, so their balancers would return the groups to a node that went on running.
+and waits until no group is left to hand over, at most for ``HAND_OVER_S``. Rounds continue meanwhile. Peers
+are not told of the stop, so their balancers would return the groups to this node if it kept running.
 """
 
 from __future__ import annotations
@@ -71,14 +71,16 @@ class LeaderBalancer:
         self._up_since: dict[NodeId, tuple[bytes, int]] = {}
         """The boot id of each peer, and since when it has been up."""
         self._transfers: dict[GroupId, tuple[int, int]] = {}
-        """When each group was last handed over from here, and how often lately."""
+        """For each group: the time at which this node last handed it over, and the number of its recent
+        handovers."""
         self.heirs: frozenset[NodeId] = frozenset()
         """The better connected peers: each reaches every node that this node reaches, and more. If there are
         any, this node hands its leaderships to them."""
         self._cut_until_ms: Final[dict[NodeId, int]] = {}
         self._drained: dict[NodeId, str] = {}
         self._drain_attempts: Final[dict[GroupId, tuple[int, int, int]]] = {}
-        """For each group of a drained node: the term, the transfers begun in it, and when the next is due."""
+        """For each group that this node is handing over because it is drained: the term, the number of
+        transfers attempted in that term, and the time of the next attempt."""
 
     def note_cut(self, now_ms: int, node: NodeId) -> None:
         """Records that the peer ``node`` cannot reach some other node. For ``_CUT_MS``, this node does not
@@ -104,17 +106,17 @@ class LeaderBalancer:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether the node prepares to stop."""
+        """Whether this node is preparing to stop."""
         return self._leaving
 
     @property
     def is_leaving(self) -> bool:
-        """Whether the node prepares to stop, and still leads a group that another node could lead."""
+        """Whether this node is preparing to stop, and still leads a group that another node could lead."""
         return self._leaving and self.has_successors
 
     @property
     def has_successors(self) -> bool:
-        """Whether another node could lead a group that is led here."""
+        """Whether this node leads a group that another node could lead."""
         return any(driver.leads and self._successors(driver) for driver in self._groups.all.values())
 
     def tick(self, now_ms: int) -> None:
@@ -147,7 +149,8 @@ class LeaderBalancer:
         return cluster is not None and ordering_of(cluster) == NOPAXOS
 
     def _avoid_sequencers(self) -> None:
-        """Keeps each node that would not keep a leadership from becoming a sequencer."""
+        """Keeps nodes that should not lead, for example because they are drained or their disks are full,
+        from becoming sequencers."""
         cluster = self._cluster.state
         if cluster is not None and self._has_sequencers:
             unfit = [node for node in cluster.members if not self._would_keep(self._now_ms, node)]
@@ -273,8 +276,8 @@ class LeaderBalancer:
         return not is_unfit and not self._reluctance(node)
 
     def _transfer_for_space(self, now_ms: int) -> None:
-        """Hands groups over since this node's disk is full. A node whose disk is full, too, does not take
-        over. Then the group stays here, and is offered again after a pause."""
+        """Hands over this node's leaderships because its disk is full. A peer whose disk is also full does
+        not take over. A group that no peer takes stays here, and is offered again after a backoff."""
         left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
         for group, driver in self._groups.all.items():
             if left and driver.leads and now_ms >= self._paused_until_ms(group):

@@ -19,7 +19,8 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 
 _QUERY: Final = encode_query(lookup_id_query(GROUP_SLOT, 0, 0))
-"""Any linearizable query will do, since its answer has the revision of group 0."""
+"""The query that fetches group 0's current revision. Any linearizable query would do, since every answer
+carries that revision."""
 
 
 class LevelChecks:

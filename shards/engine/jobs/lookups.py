@@ -26,10 +26,11 @@ class PartitionLookups:
         self._outbox: Final = context.outbox
         self._send_request: Final = send_request
         self._again: list[tuple[GroupId, Place, str]] = []
-        """The openings to repeat at the next tick, each with the reason why it has failed."""
+        """The partitions whose opening has failed and is retried at the next tick, each with its group and
+        the reason for the failure."""
         self._asked: dict[int, tuple[GroupId, PartitionLookup, int]] = {}
-        """Lookups under way, by number, with their consistency level. Each gets an answer, if only that its
-        outcome is unknown."""
+        """The unanswered catalog lookups by request number, each with its group and its consistency level.
+        Every lookup gets an answer, even if that only says that the outcome is unknown."""
         self._next = 0
 
     def take(self, driver: GroupDriver) -> None:
@@ -62,7 +63,7 @@ class PartitionLookups:
         group, lookup, read = asked
         driver = self._groups.all.get(group)
         if driver is None or not driver.leads or driver.intake.openings.asking(lookup.place) != lookup:
-            return  # The leadership was lost meanwhile. If it is back, another lookup may be under way.
+            return  # The leadership was lost meanwhile. If regained, another lookup may be running.
         code, _, result = decode_answer(answer)
         shard_map, is_current = self._cluster.shard_map, read == Read.LINEARIZABLE
         if code == Code.OK:

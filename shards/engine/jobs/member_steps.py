@@ -1,4 +1,4 @@
-"""The next change of a group's membership on its way to the placement that group 0 wants.
+"""Computes the next change of a group's membership, on the way to the placement that group 0 has recorded.
 
 New replicas are added as learners. Once all of them have caught up, one joint change turns them into voters
 and removes the replicas that leave.

@@ -1,7 +1,7 @@
-"""The slot moves that this node carries out: those whose source group it leads.
+"""Runs the slot moves whose source group this node leads.
 
-Group 0's state lists all moves. The node compares it with the groups that it leads, and with the slots that
-are frozen there, whenever one of them changes and at every tick.
+Group 0's state lists all moves. The node compares that list with the groups that it leads, and with the slots
+that are frozen there, whenever one of them changes and at every tick.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Moves:
         self._outgoing_copies: Final = outgoing_copies
         self._running: dict[int, OutgoingMove] = {}
         self._frozen: dict[GroupId, None] = {}
-        """Groups with a replica here that has frozen slots."""
+        """The groups whose replica on this node has frozen slots."""
         self._must_reconcile = False
         """Whether the next round must compare the running moves with group 0's state and the frozen slots."""
         self._now_ms = 0
@@ -87,7 +87,8 @@ class Moves:
         self._must_reconcile = bool(self._running or self._frozen or (state is not None and state.moves))
 
     def round(self, now_ms: int) -> None:
-        """Takes the next steps of all moves. Call it after the round's flushes, if the store takes writes."""
+        """Takes the next steps of all moves. Call it after the round's flushes, unless the store is
+        stalled."""
         self._now_ms = now_ms
         if self._must_reconcile:
             self._must_reconcile = False

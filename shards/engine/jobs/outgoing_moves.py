@@ -25,9 +25,9 @@ Nothing in this module survives the leadership, and each request may be lost, la
 record names its *attempt*, and a later leader's attempts have higher numbers. A new leader that finds no
 frozen slots just copies again.
 
-The trap is an unknown outcome. Once slots are frozen, an ACTIVATE may be on its way, from this leader or from
-its predecessor. So no failure leads from FINISH straight to THAW, and a new leader that finds frozen slots
-begins in REFUSE. The target's log then orders the two records, and its answer says which way to go.
+The hard case is an unknown outcome. Once slots are frozen, an ACTIVATE may be on its way, from this leader or
+from its predecessor. So no failure leads from FINISH straight to THAW, and a new leader that finds frozen
+slots begins in REFUSE. The target's log then orders the two records, and its answer says which way to go.
 """
 
 from __future__ import annotations
@@ -73,8 +73,8 @@ FREEZE_ROWS: Final = 256
 that fails."""
 RETRY_MS: Final = 50
 RETRIES_MAX: Final = 20
-"""While rows are copied, the interval of retries grows up to so many times ``RETRY_MS``. It stays short once
-clients wait."""
+"""While rows are being copied, the retry interval grows up to this multiple of ``RETRY_MS``. Once the slots
+are frozen and clients wait, the interval stays short."""
 FREEZE_GAP_MS: Final = 200
 """After slots have left a group, the group freezes no other slots for this long. Older clients need the gap
 to renew their leases: they ignore confirmations while they have something in a frozen slot."""
@@ -220,7 +220,7 @@ class OutgoingMove:
         """The current lap ends when ``export.sent >= _lap_end``."""
         self._freeze_rows = FREEZE_ROWS
         self._flush: Index | None = None
-        """The entry up to which the state must be written before the slots freeze."""
+        """The index of the log entry up to which the state must be flushed before the slots freeze."""
         self._times: Final = [0, 0, 0, 0]
         """Four timestamps for the log message: requests began to wait, the slots were frozen, the last rows
         were sent, and the target activated the slots."""
@@ -282,7 +282,8 @@ class OutgoingMove:
         """Starts the cleanup if group 0's new ``state`` shows that this slot move has ended. If the slots
         have a new owner, the source group redirects waiting clients and drops the slots. If the move was
         abandoned, the source group serves them again."""
-        # A move that the state lacks has ended, unless this node's replica of group 0 has yet to see it.
+        # A move that is missing from ``state`` has ended, unless this node's replica of group 0 has not seen
+        # its start yet.
         if self.id in state.moves or state.next_move <= self.id or self.phase >= Phase.THAW:
             return
         if state.shard_map.group(self.slots[0]) != self.source:
@@ -292,7 +293,8 @@ class OutgoingMove:
                 self._report(now_ms)
                 self._enter(Phase.RELEASE)
         elif self.id in self._driver.applier.slots.frozen:
-            self._enter(Phase.THAW)  # Only after the target has refused does a leader end a move like this.
+            # The move was abandoned, which a leader does only after the target has refused it.
+            self._enter(Phase.THAW)
         else:
             self._driver.intake.resume(self.id, self._outbox)
             self._enter(Phase.DONE)
@@ -366,7 +368,8 @@ class OutgoingMove:
             return
         export = self._export or self._begin()
         applying = self._driver.applying
-        # The export learns of changes only from flushes. So `export.left` counts only right after one.
+        # The export learns of changes only from flushes, so `export.left` is accurate only right after a
+        # flush.
         if self._flush is not None and applying.flushed_index >= self._flush:
             self._flush = None
             if export.left <= self._freeze_rows and self._may_freeze(now_ms):
@@ -395,7 +398,8 @@ class OutgoingMove:
             self._continue()
 
     def _has_room(self, now_ms: int) -> bool:
-        """Whether the target's nodes have room for the rows. If one has run out, abandons the attempt."""
+        """Returns whether the target's nodes have disk space for the rows. If a node runs out of space during
+        the copy, this abandons the attempt."""
         if self._outgoing is None:
             self._outgoing = self._outgoing_copies.for_move(now_ms, self._driver, self._listed)
         copy = self._outgoing
@@ -433,7 +437,8 @@ class OutgoingMove:
         """Sends chunks of the slots' rows to the target group, up to the limit of unacknowledged chunks. If a
         chunk was lost, it resends the unacknowledged chunks instead."""
         if self._must_resend:
-            # The target takes chunks only in order. All are sent again once none is in flight.
+            # The target accepts chunks only in order, so resend all unacknowledged chunks once no request is
+            # in flight.
             if not self._in_flight:
                 self._must_resend = False
                 for number, record in self._unacknowledged.items():
@@ -464,7 +469,7 @@ class OutgoingMove:
             self._send(number, self.target, record)
 
     def _freeze(self, now_ms: int) -> None:
-        """Proposes to freeze the slots. From here on requests for them wait."""
+        """Proposes the record that freezes the slots. From now on, requests for these slots wait."""
         self._enter(Phase.FREEZE)
         self._times[0], self._times[-1] = now_ms, 0
         self._driver.leases.unconfirmed.clear()
@@ -499,7 +504,7 @@ class OutgoingMove:
         self._in_flight -= 1
         self._continue()
         code, _, result = decode_answer(answer)
-        if code not in (Code.OK, Code.CONDITION):  # CONDITION: logged, but the state machine said no.
+        if code not in (Code.OK, Code.CONDITION):  # CONDITION: logged, but the state machine rejected it.
             self._failed(now_ms, chunk)
             return
         self._tries = 0
@@ -510,11 +515,13 @@ class OutgoingMove:
             if is_done:
                 self._times[1] = now_ms
                 self._enter(Phase.FINISH)
-            else:  # The state of group 0 here is old, or another move has frozen one of the slots.
+            # This node's copy of group 0's state is stale, or another move has frozen one of the slots.
+            else:
                 self._driver.intake.resume(self.id, self._outbox)
                 self._copy_again(now_ms)
         elif self.phase == Phase.PUBLISH:
-            # `state_changed` ends this phase, because RELEASE needs the version of the new map.
+            # A new state of group 0 ends this phase, not this answer, because RELEASE needs the version of
+            # the new shard map.
             self._retry_at_ms = now_ms + PUBLISHED_MS
         elif self.phase == Phase.RELEASE:
             self._sender.freeze_ms[self.source] = now_ms + FREEZE_GAP_MS
@@ -531,7 +538,7 @@ class OutgoingMove:
             if frozen is None:
                 self._driver.intake.resume(self.id, self._outbox)
                 self._copy_again(now_ms)
-            else:  # Another attempt has frozen them, and the target must refuse that one, too.
+            else:  # Another attempt has frozen the slots, and the target must refuse that attempt too.
                 self.attempt = frozen.attempt
                 self._enter(Phase.REFUSE)
 
@@ -560,7 +567,7 @@ class OutgoingMove:
             and progress.attempt == self.attempt
             and progress.chunks in self._unacknowledged
         ):
-            self._must_resend = True  # That chunk was lost.
+            self._must_resend = True  # The next chunk that the target expects was lost.
             self._is_activating = False
         elif self.phase == Phase.COPY:
             self._copy_again(now_ms)
@@ -582,7 +589,7 @@ class OutgoingMove:
         if self.phase == Phase.FREEZE:  # The freeze was not logged, unless the leadership is lost.
             self._driver.intake.resume(self.id, self._outbox)
             self._enter(Phase.COPY)
-            self._must_resend = True  # The answers to chunks under way at the freeze were ignored.
+            self._must_resend = True  # Answers to chunks in flight at the freeze were ignored.
         elif chunk == _ACTIVATION:
             self._is_activating = False
         elif self.phase in (Phase.COPY, Phase.FINISH):

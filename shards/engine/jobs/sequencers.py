@@ -1,8 +1,9 @@
 """Keeps the sequencers of NOPaxos groups off the nodes that should not lead.
 
 Every write passes through its group's sequencer, so a slow sequencer does as much harm as a slow leader.
-``leader_balancer.py`` decides which nodes are *unfit* to lead. Each replica learns which members they run,
-since any voter may begin the next view, and chooses that view's sequencer among the others.
+``leader_balancer.py`` decides which nodes are *unfit* to lead. Each replica is told which members of its
+group are on unfit nodes, since any voter may begin the next view. That voter then chooses the view's
+sequencer among the other members.
 
 A leader whose sequencer becomes unfit begins a new view. One view is enough, because a leader that finds no
 fit follower is its own sequencer. The role does not move back when the node is fit again.
@@ -21,7 +22,8 @@ from quorate.shards.replica.interfaces.surroundings import Shortage
 
 
 class Sequencers:
-    """Tells this node's replicas which sequencers to avoid, and replaces those of the groups led here."""
+    """Tells this node's replicas which members must not become NOPaxos sequencers. In the groups that this
+    node leads, it also replaces sequencers that are on nodes unfit to lead."""
 
     def __init__(self, context: NodeContext) -> None:
         self._node: Final = context.node
@@ -39,13 +41,15 @@ class Sequencers:
                 self.tell(driver)
 
     def tell(self, driver: GroupDriver) -> None:
-        """Tells a replica which members of its group are on unfit nodes."""
+        """Tells a replica which members of its group must not become the sequencer, because their nodes are
+        unfit to lead."""
         members = [member for member, node in driver.leadership.nodes.items() if node in self._unfit]
         driver.replica.avoid_sequencers(frozenset(members))
 
     def replace(self, count: int, staying: Container[NodeId]) -> None:
-        """Begins a new view in up to ``count`` groups that are led here and whose sequencer is on another
-        node that is unfit. Sequencers on the nodes ``staying`` keep their role."""
+        """Replaces the sequencer in up to ``count`` groups that this node leads, by beginning a new view. It
+        does so where the sequencer is on another node that is unfit to lead. Sequencers on the nodes in
+        ``staying`` keep their role."""
         if not self._unfit:
             return
         for driver in self._groups.all.values():
@@ -65,9 +69,10 @@ class Sequencers:
                 self._groups.touch(driver)
 
     def _may_change_view(self, driver: GroupDriver) -> bool:
-        """Whether a group that is led here can begin a new view now. A view serves not even reads until the
-        leader and a majority have logged its first entry. And requests that wait for a move of slots should
-        not wait longer."""
+        """Whether a group that this node leads can begin a new view now. A new view serves nothing, not even
+        reads, until the leader and a majority have logged its first entry, so they must be able to log. The
+        view also stays unchanged while requests wait for a slot move, so that they do not wait even
+        longer."""
         replica, leadership = driver.replica, driver.leadership
         if replica.is_handing_over or driver.intake.held.slots or self._disk.shortage == Shortage.SEVERE:
             return False

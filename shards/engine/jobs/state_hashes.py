@@ -2,8 +2,9 @@
 
 A node that is asked for hashes proposes a marker record to each group. Every replica hashes its state at that
 entry, and sends the hash to the node that the marker's nonce names. A marker that a group refused, or whose
-outcome is unknown, is proposed again; of a group's markers the one with the highest revision counts. A node
-works on one request at a time. Requests that arrive meanwhile are served together by the next set of markers.
+outcome is unknown, is proposed again; if a group logs several markers, the marker with the highest revision
+counts. A node works on one request at a time. Requests that arrive meanwhile are served together by the next
+set of markers.
 
 The hashes for the leaders' background comparisons travel in the same way, and go to
 ``shards/engine/jobs/replica_comparisons.py``.
@@ -29,10 +30,11 @@ from quorate.shards.replica.messages.wire import SectionKind, section
 
 _GROUP_BITS: Final = 32
 WAITING_MAX: Final = 16
-"""Requests for hashes that one connection may have waiting."""
+"""The maximum number of requests for hashes that one connection may have waiting."""
 
 Answer = Callable[[int, int, list[Hash], list[list[int]]], object]
-"""Takes the connection and the number of a client's request, the hashes, and which ones are missing."""
+"""The callback that answers a client's request for hashes. Its arguments are the connection, the request
+number, the hashes, and ``[group, node]`` for each replica whose hash is missing."""
 
 
 class HashRequest:
@@ -57,16 +59,16 @@ class HashRequest:
         self.clients = clients
         """The numbers of the client requests that wait for these hashes, by connection."""
         self.began_ms = self.heard_ms = began_ms
-        """``heard_ms``: when a hash last came, or this node last hashed."""
+        """``heard_ms`` is the last time at which a hash arrived, or at which this node was still hashing."""
         self.missing = missing
-        """(group, node) of each replica whose hash has not come."""
+        """The (group, node) of each replica whose hash has not arrived yet."""
         self.hashes: dict[GroupId, list[Hash]] = {}
         """The hashes of each group's replicas, all for the same marker."""
         self.repeat: set[GroupId] = set()
         """The groups to ask again, since the record that requests the hashes, or a hash itself, may have been
         lost."""
         self.has_news = False
-        """Whether a hash came since the last tick."""
+        """Whether a hash has arrived since the last tick."""
         self.map_version = 0
         """The shard map version at which removed replicas were last dropped from ``missing``."""
 
@@ -121,7 +123,7 @@ class StateHashes:
         self._propose({group for group, _ in missing})
 
     def _placed(self) -> set[tuple[GroupId, NodeId]]:
-        """(group, node) of each replica in the shard map."""
+        """Returns the (group, node) of each replica in the shard map."""
         shard_map = self._cluster.shard_map
         if shard_map is None:
             return set()
@@ -151,7 +153,7 @@ class StateHashes:
             current.repeat.update(group for group, at in current.missing if at == node)
 
     def send(self, group: GroupId, state: StateHash) -> None:
-        """Sends the hash of a replica here to the node that asked for it."""
+        """Sends the state hash of one of this node's replicas to the node that asked for it."""
         asked = decode_nonce(state.nonce)
         if asked is None:
             return

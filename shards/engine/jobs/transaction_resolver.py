@@ -1,4 +1,5 @@
-"""Ends the attempts of transactions across groups: resolves overdue reservations, and forgets decisions.
+"""Cleans up after cross-group transactions: resolves overdue reservations, and deletes commit decisions that
+are no longer needed.
 
 A replicated timer reports each slot with such work once a second (``primitives/host/two_phase/``). Every
 record may be repeated, so a request that fails just waits for the next report.
@@ -23,7 +24,8 @@ UNANSWERED_MAX: Final = 65_536
 
 
 class _Sweep:
-    """Decisions of one slot, whose other slots are asked to finish."""
+    """One cleanup of a slot's commit decisions. The transactions' other slots are asked to finish them, and
+    the decisions that all have confirmed are then deleted."""
 
     __slots__ = ("attempts", "slot", "unanswered")
 
@@ -40,11 +42,12 @@ class TransactionResolver:
         self._cluster: Final = context.cluster
         self._send_request: Final = send_request
         self._waiting: Final[dict[int, Callable[[int], None]]] = {}
-        """By request: what to do with the code of its answer."""
+        """For each unanswered request, by number: the callback that gets the status code of its answer."""
         self._next = 0
 
     def take(self, driver: GroupDriver) -> None:
-        """Handles the slots that the group has reported, if this node leads it."""
+        """Resolves overdue reservations and cleans up old decisions, in the slots that the group has reported
+        as due. Does this only if this node leads the group."""
         two_phase = driver.applier.two_phase
         due = list(two_phase.due) if driver.leads else []
         two_phase.due.clear()
@@ -90,7 +93,7 @@ class TransactionResolver:
         self._send_request(NodePart.ATTEMPTS, self._next, group, node_record(op, args, body))
 
     def answered(self, origin: Origin, answer: bytes) -> None:
-        """Handles a group's answer."""
+        """Passes the status code of a group's answer to the callback of the request, if it has one."""
         then = self._waiting.pop(origin.request, None)
         if then is not None:
             then(answer[0])

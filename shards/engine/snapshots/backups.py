@@ -9,9 +9,9 @@ have empty keys:
     last   ``number of other rows u64 | XXH3-128 of them``
 
 A piece may be asked for again, so a lost answer does no harm. A transfer ends with the group's leadership;
-the client then begins again. All transfers of a node share one limit of bytes a second.
+the client then begins again. All transfers of a node share one limit in bytes per second.
 
-Once a group has had a part in a transaction across groups, it is read only in a *cut*: the client opens the
+Once a group has taken part in a cross-group transaction, it is read only in a *cut*: the client opens the
 cursors of all groups under one number, and reads them afterwards (``ops/backups/cuts.py``). No cursor of a
 cut can be replaced, so it outlives the leadership, and even the replica.
 """
@@ -41,16 +41,19 @@ PIECE_BYTES_MAX: Final = 48 << 10
 UNKNOWN: Final = b""
 """The answer for a piece of a transfer that the node does not know."""
 PROBE: Final = 1 << 62
-"""The number of a piece that asks whether the group needs a cut. An older release answers ``UNKNOWN``."""
+"""A special piece number. Requesting it asks whether the group must be backed up in a consistent cut across
+groups. An older release answers ``UNKNOWN``."""
 NEEDS_CUT: Final = (
     "this cluster runs transactions across groups, and this command could save half of one: "
     "save the backup with the `quorate` command of the nodes' release"
 )
 """Never change this text: newer commands match it, and then open a cut."""
 CUT_SILENCE_MS: Final = 60_000
-"""A node frees the cursors of a cut after this time without a request for it."""
+"""A node frees the cursors of a cut (a consistent backup of all groups) if no request for that cut has
+arrived for this long."""
 _BETWEEN_GROUPS_MS: Final = 5000
-"""A backup counts as running for so long after a transfer, since it may ask for another group."""
+"""A backup still counts as running for this long after a transfer has finished, since its client may request
+another group next."""
 _POLL_MS: Final = 5
 """The polling interval while a transfer waits for a new leader to apply its predecessors' entries."""
 _HEAD: Final = struct.Struct(">HQQQ")
@@ -96,7 +99,8 @@ def decode_state_end(value: bytes) -> tuple[int, bytes]:
 
 
 def needs_cut(driver: GroupDriver) -> bool:
-    """Returns whether a group's applied state may have a part of a transaction across groups."""
+    """Returns whether a group's applied state may contain part of a cross-group transaction. Such a group
+    must be backed up in a consistent cut with the other groups."""
     return driver.applier.two_phase.was_used
 
 
@@ -147,14 +151,15 @@ class _Transfer:
 
 
 class _Cut:
-    """This node's share of a cut."""
+    """This node's part of a cut: a backup that opens cursors on all groups at one consistent point, and reads
+    them afterwards."""
 
     __slots__ = ("asked_ms", "unread")
 
     def __init__(self) -> None:
         self.asked_ms = 0
         self.unread: Final[dict[GroupId, _Transfer]] = {}
-        """The open cursors of which the client has not asked for a piece yet."""
+        """The open cursors from which the client has not requested a piece yet, by group."""
 
 
 class Backups:
@@ -165,7 +170,8 @@ class Backups:
         self._settings: Final = settings
         self._store: Final = store
         self._beginning: dict[tuple[GroupId, int], Callable[[bytes], object]] = {}
-        """Transfers that begin as soon as the applied state is written."""
+        """The reply callbacks of the transfers that start as soon as their group's applied state is flushed,
+        by (group, transfer id)."""
         self._transfers: dict[tuple[GroupId, int], _Transfer] = {}
         self._asked: dict[tuple[GroupId, int], None] = {}
         """The transfers whose next piece a client waits for, in the order of the requests."""
@@ -236,7 +242,9 @@ class Backups:
     def read(
         self, now_ms: int, group: GroupId, cut: int, number: int, reply: Callable[[bytes], object]
     ) -> None:
-        """Like :meth:`ask`, for a cursor that :meth:`open` has opened."""
+        """Serves a request for the piece ``number`` of a group's cursor, which :meth:`open` has opened for
+        the cut ``cut``. ``reply`` is called with the piece, perhaps in a later round, or with no bytes if the
+        piece is unknown."""
         if self.keep(now_ms, cut) and not number and group in self._cuts[cut].unread:
             self._add((group, cut), self._cuts[cut].unread.pop(group))
         self._continue(now_ms, (group, cut), number, reply)
@@ -322,7 +330,8 @@ class Backups:
         if driver.applying.is_dirty or not driver.applied_inherited:
             return  # The store does not have the applied state yet, or the leader lacks acknowledged entries.
         reply, cut = self._beginning.pop(key), self._cuts.get(key[1])
-        if cut is None and needs_cut(driver):  # That began after the request. The client's retry is refused.
+        # The group came to need a cut only after the request arrived. The client's retry is refused.
+        if cut is None and needs_cut(driver):
             reply(UNKNOWN)
             return
         applier, applied = driver.applier, driver.applying.applied
