@@ -88,7 +88,8 @@ class ShardMap:
         return [slot for slot, owner in enumerate(self.owners) if owner == group]
 
     def moved_slots(self, later: ShardMap) -> frozenset[int]:
-        """The slots that have moved by a ``later`` version, also those that came back."""
+        """Returns the slots that have moved between this map and ``later``, including slots that have moved
+        away and back."""
         if self.epochs == later.epochs and self.owners == later.owners:
             return frozenset()
         return frozenset(
@@ -98,7 +99,7 @@ class ShardMap:
         )
 
     def with_leaders(self, leaders: Mapping[GroupId, NodeId]) -> ShardMap:
-        """A copy with other leaders."""
+        """Returns a copy of this map with ``leaders`` as its leader hints."""
         return ShardMap(
             self.version,
             self.cluster_id,

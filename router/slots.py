@@ -17,15 +17,16 @@ from quorate.primitives.wire.ids import SLOTS, PrimitiveId, SlotId
 from quorate.primitives.wire.together import SEPARATOR
 
 _hash: Final = xxh3_64_intdigest
-"""Compiled code looks an imported name up at each call, but not this one."""
+"""A ``Final`` alias for speed: compiled code looks up an imported name at each call, but binds this name
+once."""
 _PRIMITIVE: Final = struct.Struct(">HQ")
 
 
 def slot_of_name(salt: bytes, namespace: str, name: str) -> SlotId:
-    """The slot of a name's catalog row, which also holds a primitive without partitions.
+    """Returns the slot of a name's catalog row. An unpartitioned primitive also keeps its data in that slot.
 
-    The routing key is the namespace, a zero byte and the name, both in NFC UTF-8. Of co-located names
-    it has only their key and the separator.
+    The routing key is the namespace, a zero byte and the name, both in NFC UTF-8. For a co-located name, it
+    includes only the co-location key and the separator.
     """
     if SEPARATOR in name:
         name = name[: name.index(SEPARATOR) + 1]
@@ -39,14 +40,15 @@ def slot_of_name(salt: bytes, namespace: str, name: str) -> SlotId:
 @lru_cache(4096)
 def slot_of_partition(salt: bytes, primitive: PrimitiveId, partition: int) -> SlotId:
     """The slot of a partition. The primitive's id, 10 bytes, is the routing key of the first partition. The
-    others follow in consecutive slots, because those belong to as many groups as possible
-    (:mod:`router.ring`)."""
+    other partitions follow in consecutive slots, because consecutive slots belong to as many groups as
+    possible (:mod:`router.ring`)."""
     first = _hash(salt + _PRIMITIVE.pack(primitive[0], primitive[1]))
     return SlotId((first + partition) % SLOTS)
 
 
 def locate(salt: bytes, primitive: PrimitiveId, partitions: int, key: bytes) -> tuple[SlotId, int]:
-    """The slot and the partition of an encoded key. ``partitions`` is 0 if the primitive has none."""
+    """The slot and the partition of an encoded key. ``partitions`` is 0 if the primitive is not
+    partitioned."""
     if not partitions:
         return primitive.slot, 0
     partition = partition_of_key(salt, key, partitions)
@@ -54,8 +56,8 @@ def locate(salt: bytes, primitive: PrimitiveId, partitions: int, key: bytes) -> 
 
 
 def holds(salt: bytes, slot: int, primitive: PrimitiveId, partition: int, partitions: int) -> bool:
-    """Whether a primitive with this number of partitions (0 if it is not partitioned) has the partition, and
-    has it in ``slot``."""
+    """Whether ``partition`` exists in ``primitive`` and is stored in ``slot``. ``partitions`` is the
+    primitive's number of partitions, or 0 if it is not partitioned."""
     if not partitions:
         return partition == 0 and slot == primitive.slot
     return partition < partitions and slot == slot_of_partition(salt, primitive, partition)

@@ -1,9 +1,9 @@
-"""Tokens, which identify the user of a client, and where a client finds its own.
+"""Access tokens, which identify a client's user, and the sources from which a client reads its token.
 
 A token is ``quorate_ID_SECRET``. The cluster knows the id, and an argon2id hash of the secret.
 
 The secret has 160 random bits, so a slow hash protects it no better than a fast one. But a slow hash lets any
-caller who knows the id spend a node's time. So the hash's salt is a fingerprint of the secret, and nodes
+caller who knows the id use up a node's CPU time. So the hash's salt is a fingerprint of the secret, and nodes
 compare only that. The hash keeps its form because nodes of older releases must check the same token.
 """
 
@@ -25,7 +25,7 @@ from quorate.router.small_files import decode_text, read_small
 TOKEN: Final = "QUORATE_TOKEN"
 """The environment variable with a token."""
 TOKEN_FILE: Final = "QUORATE_TOKEN_FILE"
-"""The one with the path of a token's file."""
+"""The environment variable with the path of a token file."""
 PLAINTEXT: Final = "QUORATE_PLAINTEXT_TOKEN"
 """The variable that permits sending a token without TLS to another host."""
 TOKEN_BYTES_MAX: Final = 200
@@ -33,31 +33,34 @@ _BEARER: Final = b"bearer "
 HEAD: Final = "quorate"
 _MARK: Final = b"sha"
 _MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
-"""A fingerprint in a hash: the mark and 30 bytes, in base64. Older releases drew salts of 16 bytes."""
+"""Matches a fingerprint that serves as the salt of a stored hash: ``_MARK`` and 30 bytes, in base64. Older
+releases used random salts of 16 bytes."""
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
-"""A token as ``quorate token create`` makes it, whole or cut off."""
+"""Matches a token from ``quorate token create``, whole or truncated."""
 _PASSWORD: Final = re.compile(
     r"(postgres[\w+]{0,16}:/{1,2}+)(?!USER:PASSWORD@|db/app$)(?:.{0,200}@)?.*?"
     r"(?=['\"](?:[;:,)\s]|$)|: | (?:is|has|does) |$)"
     r"|(password ?= ?)(?:'(?:\\.|[^'\\])*'|\S+)",
     re.IGNORECASE | re.MULTILINE,
 )
-"""The URL of a database, also one that was read as a path, or the password in a list of parameters. Any part
-of a misspelt URL may be the password, even behind a space. The examples in messages stay."""
+"""Matches a database URL, even one that was mangled into a path, or the password in a list of connection
+parameters. The whole URL matches, since any part of a misspelt URL may be the password, even after a space.
+The example URLs in our own messages do not match."""
 
 
 def without_secrets(text: str) -> str:
-    """The text for a log: of each token in it, only the id is left, and nothing of a database's password."""
+    """Redacts ``text`` for a log: keeps only the id of each token, and removes database passwords."""
     return _SECRET.sub("\\1…", without_passwords(text))
 
 
 def without_passwords(text: str) -> str:
-    """The text without the URL of a database, which may have been typed anywhere."""
+    """Removes database URLs and passwords from ``text``. A user may have typed such a URL into any
+    argument."""
     return _PASSWORD.sub("\\1\\2…", text)
 
 
 def split_token(token: str) -> tuple[str, str]:
-    """The id and the secret of a token; both empty if it is none."""
+    """Returns the id and the secret of a token; both are empty if ``token`` is malformed."""
     head, _, rest = token.partition("_")
     id, _, secret = rest.partition("_")
     return (id, secret) if head == HEAD and id and secret and len(token) <= TOKEN_BYTES_MAX else ("", "")
@@ -69,19 +72,19 @@ def fingerprint_of(secret: str) -> bytes:
 
 
 def fingerprint_in(stored: str) -> bytes:
-    """The fingerprint in a stored hash; empty if its salt is none."""
+    """Returns the fingerprint in a stored hash; empty if the hash's salt is not a fingerprint."""
     found = _MARKED_SALT.search(stored)
     return b"" if found is None else b64decode(found.group().strip("$"))
 
 
 class TokenSource:
-    """Where a client finds its token: it has the token itself, or reads a file anew for each connection.
-    What is no regular file, such as a pipe, it reads once."""
+    """Supplies a client's token: either a fixed string, or the content of a file that is read again for each
+    connection. A file that is not regular, such as a pipe, is read only once."""
 
     __slots__ = ("_allows_plaintext", "_has_tls", "_once", "_token")
 
     def __init__(self, token: str | Path, *, has_tls: bool, allows_plaintext: bool) -> None:
-        """Raises ValueError if there is no token."""
+        """Raises ValueError if ``token`` is not a token, or is a file that holds none."""
         self._token: Final = token
         self._has_tls: Final = has_tls
         self._allows_plaintext: Final = allows_plaintext
@@ -150,13 +153,14 @@ def is_loopback(address: str) -> bool:
 def find_token(
     token: str | os.PathLike[str] | None, *, has_tls: bool, allows_plaintext: bool | None = None
 ) -> TokenSource | None:
-    """The source of a client's token: the argument, else the environment; None if there is none. A path is
-    that of a file. Raises ValueError."""
+    """Returns the source of a client's token: ``token`` if given, else the environment; None if neither has a
+    token. A ``str`` is the token itself, and a path names a token file. Raises ValueError."""
     found: str | Path | None = None
     if isinstance(token, str):
         found = token
     elif token is not None:
-        found = Path(token).expanduser().absolute()  # The program may change its directory.
+        # Absolute, because the program may later change its working directory.
+        found = Path(token).expanduser().absolute()
     elif os.environ.get(TOKEN):
         found = os.environ[TOKEN]
     elif os.environ.get(TOKEN_FILE):

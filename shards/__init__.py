@@ -6,9 +6,9 @@ Each folder imports only those above it:
 - ``storage/``: RocksDB and PostgreSQL
 - ``engine/``: one deterministic round for all groups
 - ``runtime/``: configuration, certificates, and connections between nodes
-- ``frontends/``: every way in for clients and operators
+- ``frontends/``: all endpoints for clients and operators
 - ``node/``: assembles a node and runs it
 
-``logs.py`` writes the node's log, for all code that does input or output. ``requirements.py`` says
-what is missing where only clients run.
+``logs.py`` writes the node's log, for all code that does input or output. ``requirements.py`` checks for the
+things that nodes need and clients do not: RocksDB and Linux.
 """

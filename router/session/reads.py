@@ -1,9 +1,9 @@
 """Follower reads: sequential, causal and stale queries, which any replica may answer.
 
-A client sends its queries to one replica of a group while that one serves; different clients prefer different
-replicas. A query carries the minimum revision for its answer: the highest that the client has seen of the
-group, or that of a given position. If the replica cannot answer in time, the query goes to the leader as a
-linearizable one, which satisfies every level.
+A client sends its queries to one replica of a group as long as that replica answers; different clients prefer
+different replicas. A query carries the minimum revision for its answer: the highest that the client has seen
+of the group, or that of a given position. If the replica cannot answer in time, the query goes to the leader
+as a linearizable one, which satisfies every level.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ from quorate.router.session.network.connections import Connections, Outgoing
 from quorate.router.session.network.routes import NodeLink, replica_nodes
 
 PATIENCE_MS: Final = 1000
-"""The client gives up a replica after this long. Nodes that cannot serve refuse sooner."""
+"""The client gives up on a replica that has not answered for this long. A node that cannot serve a query
+refuses it sooner."""
 DIAL_MS: Final = 300
 """A query waits this long for a connection to a replica."""
 ROOM_MS: Final = 20
@@ -79,7 +80,7 @@ class ReplicaReads:
         self._connections: Final = connections
         self._groups: Final[dict[GroupId, GroupReads]] = {}
         self._avoided: dict[tuple[GroupId, NodeId], int] = {}
-        """Nodes that could not serve a group, and until when others are preferred."""
+        """By group and node: the time until which the client avoids a node that could not serve the group."""
 
     def add(self, now_ms: int, session: GroupSession, call: Call) -> None:
         reads = self._groups.get(session.group)
@@ -131,7 +132,7 @@ class ReplicaReads:
         return None
 
     def _rank(self, node: NodeId) -> int:
-        # Not a CRC: those of neighbouring numbers differ by constants, which would favour one node.
+        # Not a CRC: the CRCs of consecutive node ids differ by constants, which would favour one node.
         return xxh3_64_intdigest(self._context.session_id + U32.pack(node))
 
     def _should_await_replica(self, now_ms: int, group: GroupId, reads: GroupReads) -> bool:
@@ -178,7 +179,8 @@ class ReplicaReads:
         elif code != Code.UNKNOWN_PRIMITIVE and not (code == Code.OVERLOADED and not answer.revision):
             self._context.finish(call, answer, error_of(answer))
             return []
-        # Too old, unknown here, or refused: ask the leader.
+        # The replica's data is too old, or it does not know the primitive, or it refused the query: ask the
+        # leader.
         return _linearizable([call])
 
     def dropped(self, link: NodeLink) -> None:

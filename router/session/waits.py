@@ -12,10 +12,12 @@ WARN_MS: Final = 5000
 AGAIN_MS: Final = 60_000
 """Time between two warnings about the same wait."""
 OVER_MS: Final = 3000
-"""A wait that the nodes refuse is over when no refusal has come for this long. Retries are more frequent."""
+"""A wait counts as over once no node has refused a call for this long. Waiting calls retry more often than
+that."""
 NAMED_MAX: Final = 5
 RESERVED_MS: Final = 1000
-"""A group that has a leader holds a PREPARE back for this long only because its data are reserved."""
+"""If a group has a leader and a PREPARE has waited this long, another transaction must have reserved its
+data."""
 
 
 class _Wait:
@@ -27,20 +29,21 @@ class _Wait:
 
 
 class GroupWaits:
-    """The reasons for which calls were lately refused or not answered, each a text that names a group."""
+    """Tracks why calls were recently refused or left unanswered. Each reason is a text that names a group."""
 
     __slots__ = ("by_reason", "prepares", "warnings")
 
     def __init__(self) -> None:
         self.by_reason: Final[dict[str, _Wait]] = {}
         self.prepares: Final[dict[Call, int]] = {}
-        """The unanswered PREPAREs, each with its start. A leader tells only other calls why they wait, since
-        a refusal would end the attempt."""
+        """The unanswered PREPAREs, each with its start time. A leader reports why a call waits by refusing
+        it. It does not do so for a PREPARE, since a refusal would end the transaction attempt."""
         self.warnings: list[str] = []
         """The lines that the driver has to log."""
 
     def note(self, now_ms: int, reason: str, lasts_ms: int = OVER_MS) -> None:
-        """Records that calls wait for ``reason``. Unless it is noted again, it ends after ``lasts_ms``."""
+        """Records that calls wait for ``reason``. The wait expires after ``lasts_ms`` unless it is recorded
+        again."""
         wait = self.by_reason.get(reason)
         if wait is None or now_ms >= wait.until_ms:
             self._drop_ended(now_ms)
@@ -56,7 +59,8 @@ class GroupWaits:
         self._drop_ended(now_ms)
 
     def give_up(self, now_ms: int, prepare: Call) -> None:
-        """Records that the caller of a PREPARE has left. Its timeout may still ask for the reason."""
+        """Stops tracking a PREPARE whose caller has given up. Records the reason for its wait first, because
+        the caller's timeout error may still report it."""
         for reason in self._list_reserved(now_ms, self.by_reason):
             self.note(now_ms, reason)
         self.prepares.pop(prepare, None)
@@ -73,20 +77,21 @@ class GroupWaits:
             del self.by_reason[reason]
 
     def reasons(self, now_ms: int) -> str:
-        """Says which groups do not answer; empty if there is none. Any thread may call it."""
+        """Returns the current reasons for which calls wait, as one phrase; empty if there are none. Safe from
+        any thread."""
         found = {reason for reason, wait in self.by_reason.copy().items() if now_ms < wait.until_ms}
         reasons = sorted(found | self._list_reserved(now_ms, found))
         more = [f"{len(reasons) - NAMED_MAX} more"] if len(reasons) > NAMED_MAX else []
         return ", and ".join(reasons[:NAMED_MAX] + more)
 
     def describe(self, now_ms: int) -> str:
-        """Like :meth:`reasons`, as a sentence with the remedy."""
+        """Returns a sentence that says why calls wait and what to check; empty if no call waits."""
         reasons = self.reasons(now_ms)
         return _text(reasons) if reasons else ""
 
 
 def without_leader(group: int) -> str:
-    """The reason for calls whose own group does not serve them."""
+    """Returns the wait reason which says that no leader of ``group`` answers."""
     return f"no leader of group {group} answers"
 
 

@@ -12,7 +12,8 @@ IS_PLAIN: Final = (
 
 
 class TlsFailed(ConnectionError):
-    """A handshake failed. ``strerror`` says why, with the remedy. ``reply`` remains to be sent."""
+    """A handshake failed. ``strerror`` says why, with the remedy. ``reply`` holds any bytes, such as a TLS
+    alert, that the caller must still send to the other end."""
 
     def __init__(self, reason: str, reply: bytes = b"") -> None:
         super().__init__(errno.EPROTO, reason)

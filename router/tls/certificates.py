@@ -1,4 +1,5 @@
-"""Certificates: reads them from files, again when the files change, and says what is wrong with them."""
+"""Loads TLS certificates from files, reloads them when the files change, and explains what is wrong with
+them."""
 
 from __future__ import annotations
 
@@ -23,8 +24,8 @@ _CIPHERS_OF_1_2: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """The ciphers with forward secrecy and authenticated encryption, as HTTP/2 demands."""
 
 Stamp = tuple[tuple[int, int, int], ...]
-"""Inode, time of change and size of each file; zeros for one that cannot be found. A pipe or a device has its
-inode only: reading it changes its time."""
+"""The inode, modification time and size of each file; zeros for a missing file. A pipe or a device has only
+its inode, because reading it changes its time."""
 
 
 class CertificateError(ValueError):
@@ -39,28 +40,29 @@ class Tls:
     """Certificates of the authorities that sign the other end's certificate. Default: those that the system
     trusts."""
     cert: str | os.PathLike[str] | None = None
-    """The certificate that tells the other end who this is, followed by intermediate ones. Nodes require it,
-    unless they let in clients by their tokens alone."""
+    """The certificate that identifies this end, followed by any intermediate certificates. Nodes require it,
+    unless they admit clients by their tokens alone."""
     key: str | os.PathLike[str] | None = None
-    """The key of ``cert``. Default: ``cert`` contains it."""
+    """The private key of ``cert``. Default: the key is in the ``cert`` file."""
 
 
 def with_environment(files: Tls) -> Tls:
-    """``files``, completed from the environment. Raises CertificateError for an empty name of a CA, which
-    would mean all that the system trusts."""
+    """Returns ``files`` with the missing paths filled in from environment variables. Raises CertificateError
+    if the CA's path is empty, since that would silently trust all the system's authorities."""
     if files.ca == "":
         raise CertificateError(
             "the name of the CA's file is empty: name it, or leave it out to trust the system's authorities"
         )
     cert, key = files.cert, files.key
-    if cert is None and key is None:  # The key of another certificate would not fit.
+    # Take both or neither from the environment: another certificate's key would not match.
+    if cert is None and key is None:
         cert = os.environ.get(ENVIRONMENT["cert"]) or None
         key = os.environ.get(ENVIRONMENT["key"]) or None
     return Tls(files.ca or os.environ.get(ENVIRONMENT["ca"]) or None, cert, key)
 
 
 class Credentials:
-    """The certificates of one end, ready for use."""
+    """The SSL contexts and revocation lists of one end of a TLS connection, loaded from certificate files."""
 
     def __init__(
         self,
@@ -75,10 +77,11 @@ class Credentials:
     ) -> None:
         """``allows_plaintext``: whether to connect without TLS to a node that does not use it yet.
         ``accepts_tokens``: whether ``accepting_clients`` lets in programs without a certificate.
-        ``protocols``: what they may choose to speak, by the names of ALPN. ``check`` may refuse files by
-        :class:`CertificateError`, which this raises as well. ``etcd_accepts_tls_1_2``: whether
-        ``accepting_etcd`` does; all others need TLS 1.3. ``is_of_node``: whether the hosts that it dials must
-        show a node's certificate. Clients accept any server's, since a balancer may end their TLS."""
+        ``protocols``: the ALPN names of the protocols that such programs may choose. ``check`` may refuse the
+        files by raising :class:`CertificateError`, which this constructor also raises for unusable files.
+        ``etcd_accepts_tls_1_2``: whether ``accepting_etcd`` accepts TLS 1.2; all other contexts need TLS 1.3.
+        ``is_of_node``: whether the hosts that this end dials must present a node's certificate. Clients
+        accept any server certificate, since a load balancer may terminate their TLS."""
         self.is_of_node: Final = is_of_node
         self._check: Final = check
         self.files: Final = files
@@ -87,22 +90,26 @@ class Credentials:
         self._protocols: Final = tuple(protocols)
         self._etcd_accepts_tls_1_2: Final = etcd_accepts_tls_1_2
         self._stamp: Stamp = _stamp(files)
-        """Of the files that are in use."""
+        """The inodes, modification times and sizes of the files that are in use."""
         self._faulty: tuple[Stamp, bool] | None = None
-        """Of files that could not be used, and whether they could be opened. ``chmod`` changes only that."""
+        """The stamp of the files that last failed to load, and whether they could be opened. The flag is
+        needed because ``chmod`` does not change the stamp."""
         self.fault = ""
-        """Why the present files are not used, once :meth:`refresh` has raised it."""
+        """Why the current files on disk cannot be used. It is set when :meth:`refresh` raises that error, and
+        empty otherwise."""
         self.revoked: Revoked = {}
         self._intermediates: Final[dict[tuple[bytes, bytes], frozenset[Origin]]] = {}
-        """By the name and key id of the issuer. A resumed session of TLS 1.2 has forgotten its own."""
+        """The intermediate CAs seen in TLS 1.2 handshakes, by the issuer's name and key id. A resumed TLS 1.2
+        session no longer has its certificate chain."""
         self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = self._load()
-        """For connections to nodes, for those to this node, for those of clients that may show a token
-        instead of a certificate, and for those of etcd's clients."""
+        """The SSL contexts for, in order: outgoing connections to nodes, incoming connections to this node,
+        incoming clients that may present a token instead of a certificate, and incoming etcd clients."""
 
     def refresh(self) -> bool:
-        """Reads the files again if they have changed, and returns whether new ones are in use. If they cannot
-        be used, those that were read before stay in use. Then this raises :class:`CertificateError` once, at
-        the second call that finds the same files: the first may have come while they were being written."""
+        """Reloads the files if they have changed, and returns whether new certificates are now in use. If the
+        new files are unusable, the previous certificates stay in use. This method then raises
+        :class:`CertificateError` once, on the second call that finds the same files, because the first call
+        may have run while they were being written."""
         stamp = _stamp(self.files)
         if stamp == self._stamp:
             self._faulty, self.fault = None, ""
@@ -116,7 +123,8 @@ class Credentials:
             self.revoked = joined(self.revoked, _load_revoked(self.files, waits=False))
             for path in (self.files.cert, self.files.key):
                 if path is not None:
-                    read_file(os.fspath(path))  # OpenSSL would wait for a pipe, and read a device for ever.
+                    # Reject pipes and devices here: OpenSSL would block on a pipe, and read a device forever.
+                    read_file(os.fspath(path))
             contexts = self._load()
         except CertificateError as error:
             if found == self._faulty:
@@ -145,14 +153,16 @@ class Credentials:
     def _for_clients(self) -> ssl.SSLContext:
         context = _context(self.files, is_server=True)
         if self._accepts_tokens:
-            context.verify_mode = ssl.CERT_OPTIONAL  # A certificate that is shown is checked all the same.
+            # A certificate that the client does present is still verified.
+            context.verify_mode = ssl.CERT_OPTIONAL
         if self._protocols:
             context.set_alpn_protocols(self._protocols)
         return context
 
     def shown(self, tls: Any) -> Certificate | None:
-        """The other end's certificate, after the handshake of an ``ssl.SSLObject``. Raises ValueError, with
-        the remedy."""
+        """Returns the other end's certificate after the handshake of the ``ssl.SSLObject`` ``tls``; None if
+        it presented none. Raises ValueError, with the remedy, if the certificate is unreadable or has
+        expired."""
         encoded = tls.getpeercert(binary_form=True)
         if not encoded:
             return None
@@ -179,7 +189,7 @@ class Credentials:
         return certificate
 
     def is_revoked(self, certificate: Certificate) -> bool:
-        """Whether a certificate that TLS has accepted is revoked, or an intermediate CA above it."""
+        """Whether a certificate that TLS has accepted, or any intermediate CA in its chain, is revoked."""
         if is_listed(certificate.origin(), self.revoked):
             return True
         return any(is_listed(one, self.revoked) for one in certificate.intermediates)
@@ -191,7 +201,8 @@ def _intermediates_of(tls: Any) -> frozenset[Origin]:
     found = {one.origin() for one in chain[1:-1]}
     if chain[-1].names_as_issuer(chain[-1]):
         return frozenset(found)
-    # OpenSSL stops at the first certificate that is in the CA's file. Those above it may be revoked, too.
+    # OpenSSL ends the chain at the first certificate that is in the CA file. That certificate's issuers may
+    # be revoked, too.
     trusted = [Certificate(encoded) for encoded in tls.context.get_ca_certs(binary_form=True)]
     pending = [chain[-1]]
     while pending:
@@ -239,7 +250,8 @@ def _context(files: Tls, *, is_server: bool) -> ssl.SSLContext:
         context.load_default_certs(ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH)
     else:
         _load_authorities(context, os.fspath(files.ca))
-        # An intermediate CA needs no root, which would let in all that the root's other CAs sign.
+        # Trust an intermediate CA without its root. Trusting the root would admit every certificate that its
+        # other CAs sign.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if files.cert is not None:
         _load_own(context, os.fspath(files.cert), None if files.key is None else os.fspath(files.key))
@@ -271,7 +283,8 @@ def _load_revoked(files: Tls, *, waits: bool) -> Revoked:
 
 def _load_own(context: ssl.SSLContext, cert: str, key: str | None) -> None:
     try:
-        context.load_cert_chain(cert, key, password="")  # Without one it would ask at the terminal.
+        # Without a password argument, OpenSSL would prompt at the terminal.
+        context.load_cert_chain(cert, key, password="")
     except OSError as error:
         holder = cert if key is None else key
         fault = fault_of_certificate(cert, read_file(cert, waits=True))
@@ -286,8 +299,8 @@ def _load_own(context: ssl.SSLContext, cert: str, key: str | None) -> None:
 
 
 def read_certificates(path: str, *, waits: bool = False) -> list[bytes]:
-    """The certificates in a file, in DER format. Raises :class:`CertificateError`. ``waits``: whether it may
-    be a pipe."""
+    """The certificates in a file, in DER format. Raises :class:`CertificateError`. With ``waits``, the file
+    may be a pipe."""
     try:
         return certificates_in(read_file(path, waits=waits))
     except CertificateError:
@@ -297,7 +310,7 @@ def read_certificates(path: str, *, waits: bool = False) -> list[bytes]:
 
 
 def read_file(path: str, *, waits: bool = False) -> bytes:
-    """The content of a file. Raises :class:`CertificateError`. ``waits``: whether it may be a pipe."""
+    """The content of a file. Raises :class:`CertificateError`. With ``waits``, the file may be a pipe."""
     try:
         return read_small(path, waits=waits)
     except OSError as error:
@@ -308,7 +321,8 @@ def read_file(path: str, *, waits: bool = False) -> bytes:
 
 def reason_of(error: OSError) -> str:
     """OpenSSL's name for an error."""
-    reason = getattr(error, "reason", None)  # None for some, although Python's type stubs name a text.
+    # Some errors have None here, although Python's type stubs declare a string.
+    reason = getattr(error, "reason", None)
     return reason if isinstance(reason, str) else (error.strerror or str(error)).partition(" (_ssl.c")[0]
 
 
@@ -326,10 +340,12 @@ _ALERTS: Final = {
     "BAD_CERTIFICATE": "it does not accept this certificate; check its dates, its hosts and its CA",
     "PROTOCOL_VERSION": "it does not speak TLS 1.3; upgrade it",
 }
-"""By the alert that the other end sent, without its prefix."""
+"""The error message for each TLS alert that the other end may send, by the alert's name without its
+prefix."""
 REVOKED: Final = "the certificate was revoked; create a new one with `quorate cert`"
 NODE_REVOKED: Final = "the node's certificate was revoked; give it a new one from `quorate cert node`"
-"""What the end that dials says of the other. It hears :data:`REVOKED` about its own."""
+"""The message of the dialling end if the other end's certificate is revoked. If its own certificate is
+revoked, it receives :data:`REVOKED`."""
 _EXPIRED: Final = 10
 _NOT_YET_VALID: Final = 9
 _UNKNOWN_ISSUERS: Final = (2, 18, 19, 20, 21)

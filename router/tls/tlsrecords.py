@@ -13,7 +13,7 @@ from typing import Final
 from quorate.router.tls.tlssession import TlsSession
 
 CHUNK_BYTES: Final = 256 * 1024
-"""Data that is encrypted at a time."""
+"""The maximum number of bytes that one write encrypts."""
 
 
 class TlsRecords:
@@ -33,9 +33,9 @@ class TlsRecords:
         self._read: Final = read
         self._early = session.decrypt(b"")
         self._rest: memoryview | None = None
-        """Records that the socket has not taken yet."""
+        """Encrypted records that the socket has not accepted yet."""
         self._length = 0
-        """How much data they hold."""
+        """The size of the plaintext in the records that are being sent."""
 
     @property
     def has_early(self) -> bool:
@@ -43,7 +43,8 @@ class TlsRecords:
         return bool(self._early)
 
     def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
-        """Encrypts the first part, with those after it that fit into a chunk, and sends it."""
+        """Encrypts and sends up to ``CHUNK_BYTES`` from the start of ``parts``. Returns the number of
+        plaintext bytes sent."""
         rest = self._rest
         if rest is None:
             data = parts[0]
@@ -51,7 +52,7 @@ class TlsRecords:
                 data = _gather(parts)
             self._length = len(data)
             rest = memoryview(self._session.encrypt(data))
-            self._rest = rest  # In case that the socket is full.
+            self._rest = rest  # Keep the records now, in case the write raises because the socket is full.
         sent = self._writev(descriptor, [rest])
         if sent < len(rest):
             self._rest = rest[sent:]
@@ -60,7 +61,7 @@ class TlsRecords:
         return self._length
 
     def read(self, descriptor: int, size: int, /) -> bytes:
-        """Reads up to ``size`` encrypted bytes, and returns all data that is complete."""
+        """Reads up to ``size`` encrypted bytes, and returns the plaintext of all complete records."""
         if self._early:
             early, self._early = self._early, b""
             return early

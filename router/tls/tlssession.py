@@ -1,4 +1,4 @@
-"""TLS without input or output. Nodes and clients of every style share it.
+"""TLS without input or output. Nodes and all kinds of clients share it.
 
 :mod:`quorate.router.links.tlslink` puts a :class:`TlsSession` between a link and its socket under trio, and
 :mod:`quorate.router.links.asynciolink` does so under asyncio. Plaintext connections do not pass through here.
@@ -15,12 +15,13 @@ from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials, 
 from quorate.router.tls.x509 import Certificate
 
 HANDSHAKE_BYTES_MAX: Final = 64 * 1024
-"""The most that is read from a program that has connected before its greeting is complete."""
+"""The maximum number of bytes that a node reads from an incoming connection before the client's greeting is
+complete."""
 _RECORD_BYTES: Final = 16 * 1024
-"""The most that a TLS record holds. No more goes into OpenSSL's buffers at a time, since they never
-shrink."""
+"""The maximum size of the data in one TLS record. We pass no more than this to OpenSSL at a time, since its
+buffers never shrink."""
 _FIRST_BYTES: Final = frozenset(range(20, 25))
-"""With what a TLS record begins. A frame of Quorate begins with 0."""
+"""The possible first bytes of a TLS record. A plaintext Quorate frame begins with 0."""
 _NOT_A_NODE: Final = (
     "its certificate is not a node's, since it lacks server authentication in its extended key usage; "
     "create one with `quorate cert node`"
@@ -54,12 +55,14 @@ class TlsSession:
         accepts_tokens: bool = False,
         is_for_etcd: bool = False,
     ) -> None:
-        """``host`` is the host that was dialled, which the certificate must name. None: this is a node that
-        was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
-        that, too. Then its token must be checked. ``is_for_etcd``: it has dialled the etcd API."""
+        """``host`` is the host that this end has dialled, which the other end's certificate must name. It is
+        None if this end is a node that accepted the connection. With ``accepts_tokens``, the other end may
+        have no certificate, if the credentials also permit that. Its token must then be checked.
+        ``is_for_etcd`` says that the other end has connected to the etcd API."""
         self._credentials: Final = credentials
         self._loaded: Final = credentials.dialling
-        """Stands for this end's files as they were at the handshake."""
+        """The dialling SSL context at the time of the handshake. It identifies the version of this end's
+        certificate files."""
         self._host: Final = host
         self._has_ca: Final = credentials.files.ca is not None
         self._incoming: Final = ssl.MemoryBIO()
@@ -72,20 +75,21 @@ class TlsSession:
             self._incoming, self._outgoing, server_side=host is None, server_hostname=host
         )
         self._received = 0
-        """Bytes that arrived before the other end was known."""
+        """The number of bytes received before the other end was trusted."""
         self._is_known = host is not None
         self.certificate: Certificate | None = None
-        """The other end's, once the handshake is complete; None if it has shown none."""
+        """The other end's certificate, once the handshake is complete; None if it presented none."""
         self._fault = ""
-        """Why that certificate cannot be read, or is not that of a dialled node."""
+        """Why the other end's certificate is unreadable, or is not a node's although this end dialled a node;
+        empty if neither."""
         self.is_open = False
         """Whether the handshake is complete."""
         self.has_ended = False
-        """Whether the other end has said that it sends no more."""
+        """Whether the other end has signalled that it sends no more data."""
 
     def advance(self, data: bytes) -> bytes:
-        """Takes what arrived during the handshake, at first nothing, and returns what to send. Raises
-        :class:`TlsFailed`."""
+        """Continues the handshake with the received ``data``, which is empty on the first call. Returns the
+        bytes to send. Raises :class:`TlsFailed`."""
         if data and not self._received and data[0] not in _FIRST_BYTES:
             raise NotTls(IS_PLAIN)
         self._received += len(data)
@@ -105,7 +109,7 @@ class TlsSession:
         return self._outgoing.read()
 
     def trust(self) -> None:
-        """The program that has connected is known now, so it may send as much as it likes."""
+        """Lifts the limit on received bytes, because the client has now identified itself."""
         self._is_known = True
 
     def encrypt(self, data: bytes | memoryview) -> bytes:
@@ -125,7 +129,8 @@ class TlsSession:
         return self._outgoing.read()
 
     def decrypt(self, data: bytes) -> bytes:
-        """Returns everything that ``data`` completes, which may be nothing. Raises :class:`TlsFailed`."""
+        """Decrypts received ``data``. Returns the plaintext of all records that are now complete, which may
+        be empty. Raises :class:`TlsFailed`."""
         if not self._is_known:
             if self._received > HANDSHAKE_BYTES_MAX:
                 raise TlsFailed(f"it has sent more than {HANDSHAKE_BYTES_MAX} bytes before its greeting")
@@ -141,7 +146,7 @@ class TlsSession:
     def _decrypt(self, data: bytes) -> bytes:
         self._incoming.write(data)
         first = self._read_record()
-        if not first or not self._incoming.pending:  # Mostly, one record has come.
+        if not first or not self._incoming.pending:  # The common case: only one record has arrived.
             return first
         parts = [first]
         while self._incoming.pending:
@@ -152,7 +157,8 @@ class TlsSession:
         return b"".join(parts)
 
     def _read_record(self) -> bytes:
-        """The data of the next record; nothing if it is incomplete, or the last one."""
+        """Returns the plaintext of the next record; empty if that record is incomplete or closes the
+        connection."""
         try:
             data: bytes = self._tls.read(_RECORD_BYTES)
         except ssl.SSLWantReadError:
@@ -169,22 +175,24 @@ class TlsSession:
 
     @property
     def objection(self) -> str:
-        """Why the other end's certificate will not do, although it is valid; empty if it will."""
+        """The reason to refuse the other end's certificate although OpenSSL has accepted it; empty if there
+        is none."""
         if self.is_revoked:
             return REVOKED if self._host is None else NODE_REVOKED
         return self._fault
 
     @property
     def is_outdated(self) -> bool:
-        """Whether this end has loaded other files since the handshake began."""
+        """Whether this end has reloaded its certificate files since the handshake began."""
         return self._loaded is not self._credentials.dialling
 
     def chain(self) -> list[bytes]:
-        """The certificate that the other end has shown, and the CAs above it, in DER format."""
+        """Returns the other end's certificate, followed by the CAs in its chain, in DER format."""
         return verified_chain(self._tls)
 
     def has_lost(self, authority: bytes) -> bool:
-        """Whether this CA, in DER format, has left this end's file since the handshake."""
+        """Whether the CA ``authority``, in DER format, was removed from this end's CA file since the
+        handshake."""
         return (
             self.is_outdated
             and authority in self._loaded.get_ca_certs(binary_form=True)
@@ -197,7 +205,8 @@ class TlsSession:
         except ValueError as error:
             self._fault = str(error)
             return
-        # OpenSSL takes a certificate without an extended key usage for a server's. Here it is a client's.
+        # OpenSSL accepts a certificate without an extended key usage as a server's. Quorate treats it as a
+        # client's.
         is_node = self.certificate is not None and self.certificate.is_for_servers
         if self._host is not None and self._credentials.is_of_node and not is_node:
             self._fault = _NOT_A_NODE

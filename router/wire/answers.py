@@ -1,7 +1,8 @@
-"""The types of the answers to admin requests. Each docstring begins with the operations that return it.
+"""The types of the answers to admin requests. The docstring of each answer's type names the operations that
+return it.
 
 ``Client.admin`` returns ``Any``, so annotate the variable that takes its result. The rules at the top of
-``status.py`` apply here too. An answer that commands only print has no type.
+``status.py`` apply here too. An answer that the command line only prints has no type here.
 """
 
 from __future__ import annotations
@@ -23,16 +24,16 @@ class ClusterMember(TypedDict):
     connected: bool
     replicas: int
     leaderships: int
-    """The number of groups that it should lead."""
+    """The number of groups that the node should lead."""
     votes: bool
     takes_over: int | None
     labels: dict[str, str]
     client: str
     peer: str
     drained: NotRequired[str | None]
-    """Why leaderships are kept away from it: ``manual`` or ``slow``."""
+    """Why leaderships are kept away from the node: ``manual`` or ``slow``."""
     slow: NotRequired[str | None]
-    """Why it counts as slow, in words."""
+    """Why the node counts as slow, in words."""
 
 
 class SlotMove(TypedDict):
@@ -49,13 +50,13 @@ class LackOfRoom(TypedDict):
 
     name: str
     bytes: int
-    """The free space that it lacks at least."""
+    """The minimum number of bytes of free disk space that the node lacks."""
     needed: bool
     """Whether a group needs the replica. Otherwise it would only even out the nodes or zones."""
 
 
 class Timeouts(TypedDict, total=False):
-    """``timing``."""
+    """The cluster's timeouts: the answer to the admin operation ``timing``."""
 
     election_s: float
     heartbeat_s: float
@@ -63,7 +64,8 @@ class Timeouts(TypedDict, total=False):
 
 
 class Cluster(DatabaseKey, Timeouts):
-    """``cluster``: the members, the settings and the changes in progress."""
+    """The answer to the admin operation ``cluster``: the members, the settings and the changes in
+    progress."""
 
     level: int
     paused: bool
@@ -78,13 +80,13 @@ class Cluster(DatabaseKey, Timeouts):
     copy_after_s: NotRequired[float]
     """How long a node must be down before other nodes get its replicas; 0: they never do."""
     absent: NotRequired[list[str]]
-    """The nodes that have been down for that long."""
+    """The nodes that have been down for ``copy_after_s`` or longer."""
     copy_in_s: NotRequired[dict[str, float]]
     """For each node that is down, and whose replicas other nodes will get: the time until then."""
     without_room: NotRequired[list[str]]
     """The nodes that would get replicas if their disks had room."""
     lacks: NotRequired[list[LackOfRoom]]
-    """The same nodes, with what they lack."""
+    """The nodes in ``without_room``, each with the disk space that it lacks."""
     critical_zones: NotRequired[list[str]]
     """The zones without which some group has no majority, even if all other nodes are up."""
     changing_groups: int
@@ -101,14 +103,14 @@ class Cluster(DatabaseKey, Timeouts):
 
 
 class BalancePlan(TypedDict):
-    """``plan``."""
+    """The balancer's next steps: the answer to the admin operation ``plan``."""
 
     steps: list[str]
     more: bool
 
 
 class MemberChange(TypedDict):
-    """``member-remove``, ``member-replace``."""
+    """The answer to the admin operations ``member-remove`` and ``member-replace``."""
 
     node: int
     name: str
@@ -130,10 +132,11 @@ class Follower(TypedDict):
 
 
 class GroupReport(ReplicaState):
-    """``group``, and each item of ``groups`` and ``replicas``."""
+    """A replica's detailed state: the answer to the admin operation ``group``, and each item in the answers
+    to ``groups`` and ``replicas``."""
 
     sequencer: NotRequired[int]
-    """Only with NOPaxos."""
+    """The node id of the sequencer. Only NOPaxos groups have one."""
     log_time_ms: int
     replicas: list[Follower]
     needs_snapshot: list[int]
@@ -144,7 +147,7 @@ class GroupReport(ReplicaState):
 
 
 class Registration(TypedDict):
-    """Each item of ``session``: a session in one group."""
+    """A session's registration in one group: each item in the answer to the admin operation ``session``."""
 
     group: int
     id: str
@@ -157,7 +160,7 @@ class Registration(TypedDict):
 
 
 class SessionPage(TypedDict):
-    """``sessions``. ``behind`` is the argument for the next page."""
+    """The answer to the admin operation ``sessions``. Pass ``behind`` to get the next page."""
 
     sessions: list[Registration]
     behind: int | None
@@ -174,7 +177,7 @@ class DiskSpace(TypedDict):
 
 
 class NodeCondition(TypedDict, total=False):
-    """A node's own diagnosis, from ``shards/frontends/monitoring/health.py``. Empty while it starts."""
+    """A node's own diagnosis, from ``shards/frontends/monitoring/health.py``. Empty while the node starts."""
 
     problems: list[list[str]]
     """Name and text of each failed check of ``/readyz``."""
@@ -201,11 +204,11 @@ class JournalPage(TypedDict):
     slow: list[dict[str, Any]]
     seconds: list[list[Any]]
     boot: NotRequired[str]
-    """The start of the node to which the number ``last`` belongs."""
+    """The boot id of the node's run to which the entry number ``last`` belongs."""
 
 
 class NodeObservation(NodeCondition):
-    """``observe``."""
+    """A node's health, status and recent events: the answer to the admin operation ``observe``."""
 
     status: NodeStatus
     waiting: list[list[int]]
@@ -214,7 +217,7 @@ class NodeObservation(NodeCondition):
 
 
 class SessionClient(TypedDict):
-    """Each value of ``clients``."""
+    """The client of a session: each value in the answer to the admin operation ``clients``."""
 
     name: str
     host: str
@@ -237,7 +240,8 @@ class OfPrimitive(TypedDict):
 
 
 class Claim(OfSession):
-    """Each item of ``claims``. ``primitives/wire/claims.py`` explains the keys."""
+    """A session's grant, or its wait for a grant: each item in the answer to the admin operation ``claims``.
+    ``primitives/wire/claims.py`` explains the keys."""
 
     waits: bool
     what: str
@@ -246,7 +250,8 @@ class Claim(OfSession):
 
 
 class ClaimedPartition(OfPrimitive):
-    """Each item of ``contended`` and ``held``."""
+    """A partition with its holders and waiters: each item in the answers to the admin operations
+    ``contended`` and ``held``."""
 
     slot: int
     partition: int
@@ -254,7 +259,7 @@ class ClaimedPartition(OfPrimitive):
 
 
 class QueueFigures(TypedDict):
-    """A plain queue."""
+    """The size of a plain queue."""
 
     namespace: str
     name: str
@@ -262,7 +267,7 @@ class QueueFigures(TypedDict):
 
 
 class WorkQueueFigures(TypedDict):
-    """A work queue. ``WorkStats`` explains the counts."""
+    """The task counts of a work queue. ``WorkStats`` explains them."""
 
     namespace: str
     name: str
@@ -278,7 +283,7 @@ class WorkQueueFigures(TypedDict):
 
 
 class ConsumerFigures(TypedDict):
-    """A named consumer of a log."""
+    """The lag of a log's named consumer."""
 
     namespace: str
     name: str
@@ -289,7 +294,7 @@ class ConsumerFigures(TypedDict):
 
 
 class QueuePage(TypedDict):
-    """``queues``."""
+    """One page of queue statistics: the answer to the admin operation ``queues``."""
 
     work_queues: list[WorkQueueFigures]
     queues: list[QueueFigures]
@@ -299,16 +304,16 @@ class QueuePage(TypedDict):
 
 
 class RunningTask(OfSession):
-    """A task that a worker has."""
+    """A task that a worker is running."""
 
     id: int
     attempt: int
     running_s: float | None
-    """None if it was taken below feature level 16."""
+    """How long the task has been running; None if the worker took it below feature level 16."""
 
 
 class RunningPage(TypedDict):
-    """``running``."""
+    """One page of running tasks: the answer to the admin operation ``running``."""
 
     tasks: list[RunningTask]
     following: bytes | None
@@ -328,7 +333,8 @@ class BusySession(OfSession):
 
 
 class Busiest(TypedDict):
-    """``busiest``."""
+    """The primitives, keys and sessions with the highest call rates: the answer to the admin operation
+    ``busiest``."""
 
     primitives: list[BusyPrimitive]
     keys: list[BusyPrimitive]
@@ -344,7 +350,8 @@ class PartitionPlace(TypedDict):
 
 
 class PrimitiveDescription(TypedDict):
-    """``primitive-info``, which the client answers itself: see ``router/client/admin.py``."""
+    """The answer to the admin operation ``primitive-info``, which the client computes itself; see
+    ``router/client/admin.py``."""
 
     name: str
     namespace: str
@@ -354,7 +361,8 @@ class PrimitiveDescription(TypedDict):
     pinned: bool
     config: bytes
     settings: dict[str, int | None]
-    """Such as a work queue's ``attempts``, as it was created or last configured; None: not set."""
+    """The primitive's settings, such as a work queue's ``attempts``, as created or last configured. A value
+    of None means not set."""
     deleting: bool
     partitions: list[PartitionPlace]
 
@@ -363,7 +371,8 @@ class PrimitiveDescription(TypedDict):
 
 
 class RoleRight(TypedDict):
-    """``role-set``: one right of a role. None stands for all. Either ``name`` or ``prefix`` is None."""
+    """One right of a role: the answer to the admin operation ``role-set``. A ``namespace`` or ``type`` of
+    None stands for all. Either ``name`` or ``prefix`` is None."""
 
     role: str
     right: str
@@ -372,13 +381,14 @@ class RoleRight(TypedDict):
     name: str | None
     prefix: str | None
     removed: NotRequired[bool]
-    """After setting ``none``: whether the role had a right with this scope."""
+    """Only if the right was set to ``none``: whether the role had a right with this scope."""
     created: NotRequired[bool]
-    """After setting ``none``: whether the role is new."""
+    """Only if the right was set to ``none``: whether the role is new."""
 
 
 class AccessList(TypedDict):
-    """``access``. ``you`` and ``your_token`` identify the caller."""
+    """The answer to the admin operation ``access``: all users, roles and tokens. ``you`` and ``your_token``
+    identify the caller."""
 
     on: bool
     you: str
@@ -389,8 +399,9 @@ class AccessList(TypedDict):
 
 
 class AccessPage(TypedDict):
-    """``access`` with a list's name and a key: the ``rows`` of ``users``, ``roles`` or ``tokens`` behind that
-    key. The first key is empty, and ``behind`` is the next one, or None. An empty name asks for no rows."""
+    """The answer to the admin operation ``access`` when it is given a list's name and a key. ``rows`` has the
+    ``users``, ``roles`` or ``tokens`` after that key. Start with an empty key. ``behind`` is the key for the
+    next page, or None. An empty name requests no rows."""
 
     on: bool
     you: str

@@ -1,8 +1,8 @@
 """The state machine of one connection of the client protocol, the same for both ends.
 
 It has no socket: received bytes go in, frames come out, and every frame to be sent passes through it. One
-table says which frames each end may send in which state. A frame from the other end that breaks it raises
-:class:`~quorate.ProtocolError`; a frame of this end raises :class:`LocalProtocolError`.
+table says which frames each end may send in which state. A received frame that violates the table raises
+:class:`~quorate.ProtocolError`; such a frame from this end raises :class:`LocalProtocolError`.
 """
 
 from __future__ import annotations
@@ -118,20 +118,23 @@ class Capabilities(NamedTuple):
 
 
 MOVES: Final = "moves"
-"""The feature of following slots to other groups: keepalives name slots and the version of the shard map."""
+"""The protocol feature for following slots to other groups: keepalives name slots and the version of the
+shard map."""
 JOINS: Final = "joins"
-"""The feature of slots that join a client's registration in their new group: the shard map comes with the
-cluster's level, which says whether groups take JOIN."""
+"""The protocol feature by which a moved slot joins the client's registration in its new group. The shard map
+then comes with the cluster's feature level, which says whether groups accept JOIN."""
 TRACES: Final = "traces"
-"""The feature of naming the traces that requests belong to."""
+"""The protocol feature for sending the trace contexts of requests."""
 CAPABILITIES: Final = Capabilities(VERSION, VERSION, (MOVES, TRACES, JOINS))
 """Versions and features of this release, as a client and as a node."""
 SPARE: Final = "spare"
-"""The feature of a connection that its client can do without. The node closes it when it needs room."""
+"""The protocol feature that marks a connection as optional for its client. The node closes such a connection
+when it needs room for others."""
 
 
 def with_spare(capabilities: Capabilities) -> Capabilities:
-    """The capabilities of an end of a spare connection."""
+    """Returns ``capabilities`` plus the feature ``SPARE``, which marks a connection that the node may
+    close."""
     return Capabilities(capabilities.lowest, capabilities.highest, (*capabilities.features, SPARE))
 
 
@@ -157,13 +160,15 @@ def negotiate(client: Capabilities, node: Capabilities) -> Negotiated:
 
 
 class Connection:
-    """One end of a connection. ``role`` is this end's."""
+    """The protocol state of one end of a connection. ``role`` says whether this end is the client or the
+    node."""
 
     __slots__ = ("_ours", "_role", "_splitter", "_state", "_theirs", "negotiated")
 
     def __init__(self, role: Role) -> None:
         self.negotiated = Negotiated(VERSION)
-        """Valid once the connection is open."""
+        """The protocol version and features that both ends have agreed on. Valid once the connection is
+        open."""
         self._role = role
         self._splitter = Splitter(UNAUTHENTICATED_FRAME_BYTES_MAX)
         self.state = State.START
@@ -192,8 +197,8 @@ class Connection:
         return self._splitter.buffered_bytes
 
     def sending(self, frame: bytes) -> bytes:
-        """Returns ``frame``, one whole frame. Raises :class:`LocalProtocolError` if it may not be sent
-        now."""
+        """Checks that ``frame``, one whole frame, may be sent in the current state, advances the state, and
+        returns the frame. Raises :class:`LocalProtocolError` if it may not be sent now."""
         after = self._ours.get(frame[4])
         if after is None:
             raise LocalProtocolError(self._refusal(self._role, frame[4]))
@@ -202,8 +207,8 @@ class Connection:
         return frame
 
     def sending_all(self, frames: Sequence[bytes]) -> bytes:
-        """Joins whole frames, without those that follow a frame that ends the connection. Raises
-        :class:`LocalProtocolError` for a frame that may not be sent now."""
+        """Checks ``frames`` like :meth:`sending`, and joins them for sending. Drops the frames after a frame
+        that ends the connection. Raises :class:`LocalProtocolError` for a frame that may not be sent now."""
         sent = [self.sending(frame) for frame in frames if self.is_open]
         return sent[0] if len(sent) == 1 else b"".join(sent)
 
@@ -238,7 +243,8 @@ class Seen(NamedTuple):
     boot_ids: list[bytes]
     """The boot ids in the last WELCOMEs."""
     revisions: list[tuple[int, int]]
-    """Some groups, each with the highest revision."""
+    """Pairs of a group id and the highest revision that the client has seen of that group, for some of the
+    groups."""
 
 
 class Hello(NamedTuple):
@@ -252,7 +258,7 @@ class Hello(NamedTuple):
     """The client's token, which identifies its user; empty if it has sent none."""
     seen: Seen | None = None
     caller_address: str = ""
-    """From a node that connects for a caller: that caller's host."""
+    """If a node connects on behalf of a caller: that caller's host."""
 
 
 class Welcome(NamedTuple):
@@ -265,7 +271,7 @@ class Welcome(NamedTuple):
     boot_id: bytes
     map_version: int
     capabilities: Capabilities | None = None
-    """None if the node sent none."""
+    """The node's protocol versions and features; None if the node sent none."""
 
 
 _GREETING: Final = 2
@@ -284,7 +290,7 @@ def encode_hello(
     cut = name.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
     more: list[Any] = [token] if token or seen is not None or caller_address else []
     if seen is not None:
-        # One flat list, since nodes of all releases limit the depth.
+        # One flat list, since nodes of all releases limit the nesting depth.
         more.append([seen.cluster_id, *seen.boot_ids, *[part for pair in seen.revisions for part in pair]])
     if caller_address:
         more += [caller_address] if seen is not None else [[], caller_address]
@@ -292,7 +298,7 @@ def encode_hello(
 
 
 def decode_hello(payload: bytes) -> Hello:
-    """Raises :class:`ProtocolError`."""
+    """Decodes the payload of a HELLO frame. Raises :class:`ProtocolError`."""
     (version, name), blob = _items(payload, FrameKind.HELLO, (int, str))
     if blob == _OWN:  # Most clients have this release's capabilities, and no token.
         return Hello(name, CAPABILITIES, True)
@@ -306,7 +312,8 @@ def decode_hello(payload: bytes) -> Hello:
 
 
 def _decode_seen(item: Any) -> Seen | None:
-    """None for an item of another form, which a later release may send."""
+    """Decodes the revisions that a client reports in its HELLO. Returns None for an item of an unknown form,
+    which a later release may send."""
     if type(item) is not list:
         return None
     ids = [part for part in item if type(part) is bytes]
@@ -323,7 +330,7 @@ def encode_welcome(welcome: Welcome) -> bytes:
 
 
 def decode_welcome(payload: bytes) -> Welcome:
-    """Raises :class:`ProtocolError`."""
+    """Decodes the payload of a WELCOME frame. Raises :class:`ProtocolError`."""
     items, blob = _items(payload, FrameKind.WELCOME, (int, bytes, int, bytes, int))
     version, cluster_id, node_id, boot_id, map_version = items
     if len(cluster_id) != 16 or len(boot_id) != 16:
@@ -334,7 +341,7 @@ def decode_welcome(payload: bytes) -> Welcome:
 
 def accept_welcome(welcome: Welcome, capabilities: Capabilities = CAPABILITIES) -> Negotiated:
     """Negotiates with a node, for a client that has ``capabilities``. Raises :class:`ProtocolError` if there
-    is no common version, or if the node chose another one."""
+    is no common version, or if the node chose a different version."""
     offered = welcome.capabilities or Capabilities(welcome.version, welcome.version)
     negotiated = negotiate(capabilities, offered)
     if negotiated.version != welcome.version:
@@ -350,7 +357,8 @@ _OWN: Final = _encode_capabilities(CAPABILITIES)
 
 
 def _decode_capabilities(blob: bytes, kind: int) -> tuple[Capabilities, list[Any]]:
-    """Also returns the items behind, to which later releases may add."""
+    """Decodes the blob of a HELLO or WELCOME. Returns the capabilities and the items that follow them, to
+    which later releases may add."""
     try:
         items = unpack(blob)
     except ValueError as error:

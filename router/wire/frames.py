@@ -33,9 +33,9 @@ HEADER_BYTES: Final = HEADER.size
 _REQUEST: Final = struct.Struct(">IQI")
 _ANSWER: Final = struct.Struct(">IQ")
 _TOLD_BYTES: Final = struct.calcsize(">IQBQ")
-"""The head of an answer with the code and revision that follow it."""
+"""The size of an answer's header plus the code and revision that follow it."""
 _PART_BYTES: Final = struct.calcsize(">IBQ")
-"""Length, code and revision of an answer within a batch reply."""
+"""The size of the length, code and revision of an answer within a batch reply."""
 _new_answer: Final = tuple.__new__
 REQUEST_OVERHEAD_BYTES: Final = _REQUEST.size
 """The size of a request in OPS without its record."""
@@ -82,7 +82,7 @@ class FrameKind:
     UNWATCH: Final = 19
     """From the client; has no answer."""
     WATCHING: Final = 20
-    """From the node: the watch is running, and every event above that revision will come."""
+    """From the node: the watch is running, and every event after the revision in this frame will follow."""
     ADMIN: Final = 21
     ADMIN_REPLY: Final = 22
     """From the node, with an encoded value as blob."""
@@ -91,7 +91,7 @@ class FrameKind:
 
 
 KIND_NAMES: Final = {value: name for name, value in vars(FrameKind).items() if not name.startswith("_")}
-"""For messages."""
+"""The name of each frame kind, for error messages."""
 
 ENVELOPES: Final[dict[int, str]] = {
     FrameKind.HELLO: "[2, name]",
@@ -124,12 +124,12 @@ ENVELOPES: Final[dict[int, str]] = {
     FrameKind.ADMIN_REPLY: "[request id, code, text]",
     FrameKind.TRACES: "[[request id, trace context (25 bytes)], …]",
 }
-"""The envelope of each control frame, for messages."""
+"""The expected envelope of each control frame, for error messages."""
 _SHOWN_CHARS_MAX: Final = 200
 
 
 class NoFrame(ProtocolError):
-    """The received bytes are no frame of this protocol."""
+    """The received bytes are not a frame of this protocol."""
 
 
 def malformed(kind: int, items: Any) -> ProtocolError:
@@ -170,14 +170,15 @@ def decode_control(payload: bytes) -> tuple[list[Any], bytes]:
 
 
 def encode_keepalive(number: int, session_id: bytes, leases: list[list[int]], patience_ms: int = 0) -> bytes:
-    """Encodes a KEEPALIVE. The node may hold it for ``patience_ms``, at most 255, which are the one byte of
-    the blob. Older nodes ignore a blob."""
+    """Encodes a KEEPALIVE frame. The node may delay it by up to ``patience_ms`` (at most 255) to batch it.
+    That value is sent as a blob of one byte, which older nodes ignore."""
     blob = bytes((patience_ms,)) if patience_ms else b""
     return encode_control(FrameKind.KEEPALIVE, [number, session_id, leases], blob)
 
 
 def split_patience(payload: bytes) -> tuple[bytes, int]:
-    """Splits the payload of a KEEPALIVE into the rest and its patience in ms; 0 if it has none."""
+    """Splits a KEEPALIVE's payload into the payload without its blob, and the time in ms by which the node
+    may delay it. That time is 0 if there is no blob."""
     if len(payload) < 5 or u32_at(payload, 0) != len(payload) - 5:
         return payload, 0
     return payload[:-1], payload[-1]
@@ -194,12 +195,12 @@ def encode_requests(requests: Iterable[tuple[int, int, bytes]]) -> bytes:
 
 
 def request_head(request: int, group: int, record: bytes) -> bytes:
-    """The bytes in front of a request's record."""
+    """Returns the header that precedes ``record`` in an OPS frame."""
     return _REQUEST.pack(12 + len(record), request, group)
 
 
 def join_requests(parts: list[bytes]) -> bytes:
-    """Encodes an OPS frame from the heads and records of its requests, in turns."""
+    """Encodes an OPS frame from ``parts``, in which each request's header is followed by its record."""
     return encode_frame(FrameKind.OPS, b"".join(parts))
 
 
@@ -295,12 +296,14 @@ class AnswerReader:
         self._result_at = 0
         self._batch_end = 0
         self._left = 0
-        """Answers of the batch reply that are still to come, by its own count."""
+        """How many answers of the current batch reply are still to come, according to the count in its
+        header."""
         self._run_left = 0
-        """Answers of a RUN that are still to come."""
+        """How many answers of the current RUN (a batch whose answers are all OK, at consecutive revisions)
+        are still to come."""
         self.request = 0
         self.code = 0
-        """Negative if the answer is too short to have a code."""
+        """The current answer's code; negative if the answer is too short to have a code."""
         self.revision = 0
 
     def next(self) -> bool:
@@ -367,7 +370,7 @@ class AnswerReader:
         return True
 
     def answer(self) -> Answer:
-        """This answer. It must have a code."""
+        """Returns the current answer, which must have a code."""
         # The named tuple's own constructor runs in the interpreter and would take most of the time.
         result = self._payload[self._result_at : self._at]
         return _new_answer(Answer, (self.code, self.revision, result))
@@ -392,7 +395,7 @@ class Splitter:
         return len(self._buffer) + len(self._chunk) - self._at
 
     def push(self, data: bytes) -> None:
-        """Takes received bytes. Call :meth:`pop` until it returns None before the next call. Raises like
+        """Adds received bytes. Call :meth:`pop` until it returns None before pushing again. Raises like
         :meth:`pop`."""
         buffer = self._buffer
         if self._at < len(self._chunk):
@@ -432,7 +435,8 @@ class Splitter:
         return None
 
     def _lacking(self, buffer: bytearray) -> int:
-        """How many bytes the unfinished frame lacks, or its header if that is incomplete."""
+        """Returns how many bytes are missing from the unfinished frame in ``buffer``, or from its header if
+        that is still incomplete."""
         if len(buffer) < HEADER_BYTES:
             return HEADER_BYTES - len(buffer)
         return self._header(bytes(buffer[:HEADER_BYTES]), 0)[0] + HEADER_BYTES - len(buffer)

@@ -30,8 +30,8 @@ _ONCE: Final = frozenset(("group-add", "group-split"))
 """The admin operations that are not idempotent, and so are never sent twice."""
 REFUSED_MAX: Final = 20
 """After this many UNAVAILABLE answers in a row, the client asks all nodes in turn until one succeeds. Until
-then it stays with one node: an election ends sooner, and the node that knew the last leader should learn of
-the next."""
+then it stays with one node, because an election takes less time than that, and the node that knew the
+previous leader should learn of the new leader."""
 _SHOWN_MAX: Final = 8
 """The maximum number of addresses that an error message lists."""
 _MAY_HAVE_STOPPED: Final = " while the client connected; the node may have stopped"
@@ -40,7 +40,7 @@ _ANSWER_LOST: Final = "the node's connection was lost before its answer; `quorat
 
 
 class NodeRequests:
-    """Status and admin requests under way."""
+    """The client's status and admin requests that are in progress."""
 
     __slots__ = (
         "_asked",
@@ -81,7 +81,8 @@ class NodeRequests:
         result. Raises ValueError if an argument is too large to send."""
         request = pack([operation, *arguments])
         try:
-            unpack(request)  # An error in :meth:`send` would end all calls of the client.
+            # Check this now, because an error in :meth:`send` would fail all calls of the client.
+            unpack(request)
         except ValueError:
             raise ValueError(f"an argument of {operation} is too large, or a number beyond 64 bits") from None
         return self._begin(Call(CallKind.STATUS, _ADMIN, int(operation in _ONCE), request, b""), token)
@@ -108,7 +109,7 @@ class NodeRequests:
     # --- While no node is connected -----------------------------------------------------------------
 
     def failed(self, connection: int, reason: str, *, is_refused: bool) -> None:
-        """Notes why a connection failed; call this before reporting it as disconnected. ``is_refused`` says
+        """Records why a connection failed; call this before reporting it as disconnected. ``is_refused`` says
         that the failure was definite, like a refused connection or an unknown host name, and not a
         timeout."""
         link = self._connections.routes.links.get(connection)
@@ -122,7 +123,9 @@ class NodeRequests:
                 reason = f"{reason}{_MAY_HAVE_STOPPED}"
             elif self.failures.get(link.address, "").endswith((_MAY_HAVE_STOPPED, _NO_GREETING)):
                 reason = f"{reason}{_NO_GREETING}"
-            else:  # The next try tells a dead node from a wrong port: a dead node's port refuses connections.
+            # The next try distinguishes a dead node from a wrong port: a dead node's port refuses
+            # connections.
+            else:
                 reason, is_refused = f"{reason}{_MAY_HAVE_STOPPED}", False
         link.reason, link.is_refused = reason, is_refused
 
@@ -208,7 +211,7 @@ class NodeRequests:
             context.finish(call, Answer(Code.OK, Revision(0), blob))
         else:
             answer = Answer(items[1], Revision(0), items[2].encode(errors="replace"))
-            # An earlier copy of the request may have removed the caller's own right.
+            # An earlier copy of the request may have revoked the caller's own permission.
             is_in_doubt = call.sends > 1 and answer.code == Code.DENIED
             context.finish(call, answer, doubt_of(answer) if is_in_doubt else error_of(answer))
 
@@ -249,7 +252,8 @@ class NodeRequests:
                 self._dispatcher.context.finish(call, None, OutcomeUnknown(_ANSWER_LOST))
 
     def silenced(self, link: NodeLink) -> None:
-        """Queues the requests of a silent node for another one, unless they must not take effect twice."""
+        """Queues the requests that were sent to a silent node for another node, except those that must not
+        take effect twice."""
         for call in [call for call, due in self._maps.items() if link in due]:
             del self._maps[call]
             self._unsent.append(call)

@@ -3,19 +3,19 @@
 One reachable address is enough: any node sends the shard map. The client connects to a group's leader when it
 first needs it. Until then, any connected node forwards requests.
 
-On a client's connection nothing overtakes. Probes and keepalives wait behind its *uploads*, the requests of
-8 KiB or more that the node has not read yet. Copies sent through another node would fill the same links, so
-the client waits longer instead:
+A client's connection delivers its frames in order. Probes and keepalives queue up after its *uploads*, the
+requests of 8 KiB or more that the node has not read yet. Copies sent through another node would fill the same
+links, so the client waits longer instead:
 
-- While TCP acknowledges more of an upload, the node does not count as silent, nor the calls behind it as
-  overdue (``core.py``). Only Linux reports this progress.
+- While TCP acknowledges more of an upload, the node does not count as silent, nor do the calls sent after the
+  upload count as overdue (``core.py``). Only Linux reports this progress.
 - Without such progress, a node may be silent 1 s longer for each MB of uploads, including cancelled ones.
 - While its node answers, a call waits 4 s longer for each unanswered MB on its connection, and another 33 s
   for each MB in its own group (``groups.py``).
 - The 1 s and the 33 s double each time that a call is sent again, up to 64 times as much.
 - The time in which a large answer arrives does not count against the calls of its connection.
-- Keepalives that would wait behind large calls or answers also go through another node. An unconfirmed lease
-  then moves no calls.
+- Keepalives that would queue up after large calls or answers also go through another node. An unconfirmed
+  lease then does not make the client reroute its calls.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def weight(call: Call) -> int:
 
 
 def replica_nodes(shard_map: ShardMap | None, group: GroupId) -> list[NodeId]:
-    """The nodes with a replica of the group; none if the map does not have it."""
+    """Returns the nodes that have a replica of ``group``; an empty list if the shard map lacks the group."""
     info = None if shard_map is None else shard_map.groups.get(group)
     return [] if info is None else [node for _, node in info.replicas]
 
@@ -121,9 +121,10 @@ class NodeLink:
         self.requests: dict[int, Call] = {}
         """Calls sent and not answered, by request id."""
         self.inflight_bytes = 0
-        """The size of those calls, without the waits for grants that the node has read."""
+        """The total size of the calls in ``requests``, not counting waits for a grant that the node has
+        already read."""
         self.unread_waits: Final[dict[int, int]] = {}
-        """The size of each other wait for a grant, by request id."""
+        """By request id: the size of each wait for a grant that the node may not have read yet."""
         self.uploads: Final[deque[tuple[int, int]]] = deque()
         """The id and :func:`weight` of each large request that the node may not have read yet. These requests
         delay probes and keepalives, even if their calls have since gone to another node."""
@@ -138,11 +139,11 @@ class NodeLink:
         self.prompt = 0
         """How many of ``requests`` the node should answer promptly, unlike a wait for a lock."""
         self.maps_due = 0
-        """Requests for the shard map that the node has not answered. It answers them in order."""
+        """The number of shard map requests that the node has not answered yet. It answers them in order."""
         self.streams = 0
-        """Watch streams that the node is asked to serve."""
+        """The number of watch streams that the client has opened on this connection."""
         self.has_no_room = False
-        """Whether the node has refused a stream because it serves too many, and none has ended since."""
+        """Whether the node has refused a stream because it serves too many, and no stream has ended since."""
 
     @property
     def owes_answer(self) -> bool:
@@ -176,13 +177,13 @@ class NodeLink:
             self.uploads.popleft()
 
     def map_came(self) -> None:
-        """Records that the node has answered the latest MAP_REQUEST, and so has read all that came before."""
+        """Records that the node has answered the latest MAP_REQUEST, and so has read all earlier requests."""
         self.has_read(self.before_map)
         for request in [one for one in self.unread_waits if one <= self.before_map]:
             self.inflight_bytes -= self.unread_waits.pop(request)
 
     def counts_command(self, call: Call) -> bool:
-        """Whether one of ``requests`` is a command that counts in ``inflight_bytes``."""
+        """Whether ``call``, which is in ``requests``, is a command that counts in ``inflight_bytes``."""
         return call.kind == CallKind.COMMAND and (
             not call.may_await_grant or call.request in self.unread_waits
         )
@@ -292,7 +293,7 @@ class Routes:
         self._next = 1
         self._dialed_ms: int | None = None
         self._lost_ms: int | None = None
-        """When the client has last lost a node."""
+        """When the client last lost a node."""
         self.awaits_standby = False
         """Whether the cluster's only node was lost less than ``TAKEOVER_MS`` before the last connection
         failure, so that a standby may still take over at another address."""
@@ -310,7 +311,7 @@ class Routes:
             self._endpoint(address)
 
     def add_addresses(self, addresses: Sequence[str]) -> None:
-        """Adds addresses to dial, until a shard map says that they are no node's."""
+        """Adds addresses to dial. The next shard map removes those that belong to no node."""
         for address in addresses:
             self._endpoint(address)
 
@@ -443,7 +444,8 @@ class Routes:
         endpoint.reason, endpoint.is_refused, endpoint.is_foreign = "", False, False
         endpoint.backoff.reset()
         if node in self.nodes:
-            # It is connected by another address, such as "localhost". Leave this one alone for a while.
+            # The node is already connected through another address, such as "localhost". Do not use this
+            # address for a while.
             return False
         link.node_id = node
         link.is_up = self.was_up = True
@@ -479,14 +481,16 @@ class Routes:
                 self._dialed_ms = None  # Try new addresses at once.
 
     def _note_node_lost(self, now_ms: int) -> None:
-        """Notes the loss of a node. If it was the cluster's only one, a standby may take over at once."""
+        """Records the loss of a node. If it was the cluster's only node, redials all addresses now, since a
+        standby may take over at once."""
         self._lost_ms = now_ms
         if self.is_of_one_node:
             for endpoint in self._endpoints.values():
                 endpoint.retry_ms = min(endpoint.retry_ms, now_ms)
 
     def retry_ms(self, now_ms: int) -> int | None:
-        """When :meth:`dial` may have a connection to open; None while it has nothing to do."""
+        """Returns the earliest time at which :meth:`dial` may open a connection; None if there is nothing to
+        dial."""
         if self._is_served:
             return None
         next_ms = min(
@@ -528,7 +532,8 @@ class Routes:
             del self.leaders[group]
 
     def avoid(self, now_ms: int, group: GroupId, link: NodeLink) -> None:
-        """Prefers other nodes for a group for a while, because this one could not serve it."""
+        """Makes the client prefer other nodes for ``group`` for a while, because the node at ``link`` could
+        not serve that group."""
         self._avoided[group, link.connection] = now_ms + self._settings.avoid_ms
         if len(self._avoided) > 1000:
             self._avoided = {key: until for key, until in self._avoided.items() if until > now_ms}
@@ -539,9 +544,9 @@ class Routes:
         return bool(self._avoided) and self._avoided.get((group, link.connection), 0) > now_ms
 
     def pick(self, now_ms: int, group: GroupId, present: NodeLink | None) -> NodeLink | None:
-        """Chooses the connection for a group: its leader's, else the ``present`` one, else one to a node with
-        a replica, else any. None if no node is connected that answers. The choice is stable, because a change
-        makes the client send all unanswered calls again."""
+        """Chooses the connection for a group. It prefers the leader's connection, then ``present``, then a
+        node with a replica, then any node. Returns None if no connected node answers. The choice is stable,
+        because a change makes the client send all unanswered calls again."""
         leader = self.leaders.get(group)
         if leader is not None:
             link = self.nodes.get(leader)
@@ -553,7 +558,7 @@ class Routes:
         return self._any(now_ms, group, present)
 
     def _any(self, now_ms: int, group: GroupId, present: NodeLink | None) -> NodeLink | None:
-        """Chooses a connection for a group when neither its leader's connection nor the ``present`` one is a
+        """Chooses a connection for a group when neither its leader's connection nor ``present`` is a
         good choice; None if no connected node answers.
 
         It prefers nodes that have not recently failed to serve the group, and then nodes with a replica.

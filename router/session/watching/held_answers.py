@@ -24,14 +24,15 @@ leader sends events before answers."""
 LAG_MS: Final = 200
 """A stream that delays an answer for this long moves to the node that answered."""
 FULL_MS: Final = 1000
-"""A watch whose full buffer delays an answer for this long ends."""
+"""The client ends a watch whose full buffer has delayed an answer for this long."""
 WAIT_MS: Final = 10_000
-"""A watch that delays an answer for this long ends. The time of an outage does not count."""
+"""The client ends a watch that has delayed an answer for this long. The time of an outage does not count."""
 MOVE_MS: Final = 1000
-"""Minimum time between two moves of a stream."""
+"""The minimum time between two moves of a watch stream to another node."""
 
 
 class Held(NamedTuple):
+    """An answer that is held back until the client's watches have received the events up to its revision."""
     call: Call
     request: int
     """The id of the request that was answered. The answer is dropped if the call has been sent again
@@ -128,12 +129,13 @@ class HeldAnswers:
         """Moves to another node, or ends, each watch stream whose missing events have held back the answers
         to calls for too long."""
         for group in list(self._held):
-            self.release(now_ms, group)  # An event, too, shows that all earlier ones have arrived.
+            self.release(now_ms, group)  # An event also proves that all earlier events have arrived.
             held = self._held.get(group)
             if held is None:
                 continue
             if now_ms - held[0].since_ms >= WAIT_MS // 4 and self._is_cut_off(held[0]):
-                held[:] = [one._replace(since_ms=now_ms) for one in held]  # Calls wait out an outage.
+                # Restart the timeouts: an outage does not count.
+                held[:] = [one._replace(since_ms=now_ms) for one in held]
             first = held[0]
             waited_ms = now_ms - first.since_ms
             self._connections.wake_by(now_ms, max(first.since_ms, now_ms) + LEADER_MS)
@@ -145,7 +147,8 @@ class HeldAnswers:
                     self._resolve_delay(now_ms, stream, first, waited_ms)
 
     def _is_cut_off(self, held: Held) -> bool:
-        """Whether neither the node that has answered nor the leader's can be reached."""
+        """Whether the client can reach neither the node that sent the held answer nor the node of the group's
+        leader."""
         routes = self._connections.routes
         leader = routes.leaders.get(GroupId(held.call.group))
         return not any(

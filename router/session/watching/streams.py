@@ -56,11 +56,12 @@ class WatchStream:
         self.partition: Final = partition
         self.slot: Final = slot
         self.session: GroupSession | None = None
-        """The group that owns the slot, by the shard map."""
+        """The client's state for the group that owns the slot according to the shard map."""
         self.buffered_event = after
-        """The last event that was buffered or skipped. None: only events from now on are wanted."""
+        """The mark (revision and index) of the last event that was buffered or skipped. None if the watch
+        starts from now and no node has answered yet."""
         self.taken_event = after or 0
-        """The last event that the user took."""
+        """The mark (revision and index) of the last event that the user took."""
         self.complete_revision = 0
         """All events up to this revision are buffered."""
         self.delays_answers = False
@@ -75,7 +76,7 @@ class WatchStream:
         self.staged: Final[list[tuple[WireEvent, int]]] = []
         """Events that wait for the rest of their revision, with their sizes."""
         self.pending = 0
-        """Events buffered and not taken."""
+        """The number of events that are buffered and not yet taken by the user."""
         self.buffered = 0
         """The size in bytes of the events that are buffered and not yet taken by the user."""
         self.window: Final = window
@@ -86,14 +87,14 @@ class WatchStream:
         """The bytes of consumed events that the client has not yet returned to the node as flow-control
         credit."""
         self.id = 0
-        """The watch id on the wire; 0 while no node is asked."""
+        """The stream's watch id in the wire protocol; 0 while no node has been asked to serve it."""
         self.link: NodeLink | None = None
         self.asked_ms: int | None = None
-        """When a node was asked that has not answered yet."""
+        """When the client sent the WATCH request that is still unanswered; None if there is none."""
         self.retry_ms = 0
-        """No node is asked before this time."""
+        """The client does not ask any node to serve the stream before this time."""
         self.hurried_ms = 0
-        """When its node was last asked for prompt watermarks."""
+        """When the client last asked the stream's node for prompt watermarks."""
         self.moved_ms = 0
         """When the stream last moved because it lagged."""
         self.tries = 0
@@ -227,11 +228,11 @@ class SessionWatch:
         self.is_over = False
         """Whether the user ended the watch."""
         self.error: QuorateError | None = None
-        """Why the watch ended. Raised once the buffer is empty."""
+        """The error that ended the watch, if any. It is raised once the buffer is empty."""
         self.keeps_writes_whole = False
         """Whether the user gets an event only once its revision is complete."""
         self.follows_name = False
-        """Whether a deletion shows as ``cleared`` events, and the watch goes on with the name's next
+        """Whether a deletion shows as ``cleared`` events, and the watch continues with the name's next
         primitive."""
         self.gone: PrimitiveId | None = None
         """The id of the watched name's deleted primitive. Lookups that return it are ignored, since the
@@ -345,7 +346,7 @@ class SessionWatch:
 
     @property
     def position(self) -> Position | None:
-        if self.primitive is None:  # Not found yet.
+        if self.primitive is None:  # The name has not been resolved yet.
             return self.after
         return Position(self.cluster, self.primitive, self.taken_events())
 

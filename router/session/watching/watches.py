@@ -12,15 +12,15 @@ stream has come.
 A stream has three marks:
 
 - ``buffered_event``: the last event that arrived. The next WATCH asks for the events after it, and the client
-  drops any that is not.
+  drops any event that is not later.
 - ``taken_event``: the last event that the program took. The watch's public position rests on it.
 - ``complete_revision``: all events up to this revision have arrived. Later events advance it, and so do the
   node's *watermarks*. Answers to calls wait for it (``held_answers.py``).
 
 For example, the events 5 to 9 arrive, the program takes 5 and 6, and the node dies. The client asks another
-node for the events after 9, while the program goes on with 7. Had the program died instead, its successor
+node for the events after 9, while the program continues with 7. Had the program died instead, its successor
 would resume from the position after 6. A moved slot is handled like a dead node: its history moves with it,
-and its revisions go on growing in the target.
+and its revisions keep growing in the target group.
 
 The trap is that an event of revision 9 does not complete that revision: one command may emit several events.
 So a stream resumes at a revision *and* a number, and an event proves only the revisions before its own.
@@ -74,9 +74,9 @@ PROGRESS_MS: Final = 1000
 """A watch reports progress at most this often."""
 ASK_FIRST_MS: Final = 100
 ASK_MAX_MS: Final = 1000
-"""A name that does not exist is looked up again after a wait between these two values, which doubles."""
+"""A watch looks up a missing name again after a wait that doubles from ``ASK_FIRST_MS`` to ``ASK_MAX_MS``."""
 ANSWER_MS: Final = 1500
-"""The client gives up a node that has not answered a WATCH after this long."""
+"""The client gives up on a node that has not answered a WATCH for this long."""
 RETRY_FIRST_MS: Final = 20
 RETRY_MAX_MS: Final = 1000
 OVERLOADED_MAX: Final = 8
@@ -112,9 +112,9 @@ class Watches:
         self._watches: dict[SessionWatch, None] = {}
         self._by_id: dict[int, WatchStream] = {}
         self._asking: dict[WatchStream, None] = {}
-        """Streams that a node was asked to serve and has not answered for."""
+        """The streams whose WATCH request is sent and not yet answered."""
         self._idle: dict[WatchStream, None] = {}
-        """Streams that no node is asked to serve."""
+        """The streams that the client has not yet asked any node to serve."""
         self._credit_due: dict[WatchStream, None] = {}
         """The streams for which the next poll sends more flow-control credit to the node."""
         self._due: dict[SessionWatch, None] = {}
@@ -285,7 +285,7 @@ class Watches:
         if watch.primitive is not None or watch.after is not None:
             self._was_deleted(now_ms, watch)
             return
-        if not watch.is_live:  # From now on it misses nothing, not even the creation.
+        if not watch.is_live:  # From now on the watch misses no change, not even the primitive's creation.
             watch.is_live = True
             self.wake(watch)
         self._resolve_later(now_ms, watch)
@@ -355,8 +355,8 @@ class Watches:
         )
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
-        """Chooses the connection on which to watch a group: that to its leader, or else to another node with
-        a replica. Dials such nodes and returns None if none is connected and answering."""
+        """Chooses the connection on which to watch a group: the connection to its leader, or else to another
+        node with a replica. Dials such nodes and returns None if none is connected and answering."""
         routes = self._connections.routes
         self._connections.dial_for_group(now_ms, group)
         leader, best, best_rank = routes.leaders.get(group), None, 4
@@ -464,7 +464,8 @@ class Watches:
         if stream is None:
             return
         stream.served_from(revision)
-        self._ask_marks(now_ms, stream, link)  # So the node knows that this client asks when it has to.
+        # This shows the node that this client requests watermarks whenever it needs them.
+        self._ask_marks(now_ms, stream, link)
         self._asking.pop(stream, None)
         watch = stream.watch
         if watch.is_live:
@@ -580,7 +581,8 @@ class Watches:
         partition yet."""
         if watch.primitive is not None:
             self._dispatcher.resolver.forget(watch.ref, watch.primitive)
-        if not watch.is_live:  # Nothing was promised yet, so it may follow the name to another primitive.
+        # The watch is not live yet, so it may still follow the name to another primitive.
+        if not watch.is_live:
             for stream in watch.streams:
                 self._unwatch(stream)
                 self._idle.pop(stream, None)
@@ -593,13 +595,15 @@ class Watches:
     # --- Connections, slots and time ----------------------------------------------------------------
 
     def dropped(self, link: NodeLink) -> None:
-        """Requests the watch streams of a lost connection from other nodes."""
+        """Detaches the watch streams of a lost connection, so that the next poll requests them from other
+        nodes."""
         if link.streams:
             for stream in [stream for stream in self._by_id.values() if stream.link is link]:
                 self._forget(stream, link)
 
     def silenced(self, link: NodeLink) -> None:
-        """Requests the watch streams of a node that has stopped answering from other nodes."""
+        """Detaches the watch streams of a node that has stopped answering, so that the next poll requests
+        them from other nodes."""
         for stream in [stream for stream in self._by_id.values() if stream.link is link]:
             self._unwatch(stream)
 

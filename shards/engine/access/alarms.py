@@ -83,7 +83,8 @@ def _changes(record: bytes) -> list[AlarmChange]:
 def outcome_of(record: bytes, code: int) -> str | None:
     """The audit outcome of a request whose answer has ``code``; None if nothing changed."""
     if code == Code.OK and record[TYPE_AT] != ETCD and record[OPERATION_AT] == CatalogOp.PREPARE:
-        return Outcome.UNKNOWN  # Another slot decides, and this node may never hear how.
+        # Another slot decides the transaction's outcome, which this node may never learn.
+        return Outcome.UNKNOWN
     return _OUTCOMES.get(code)
 
 

@@ -130,7 +130,7 @@ TARGETS: Final[dict[str, str]] = {
     "limits-set": "namespace {0}, limits {rest}",
 }
 """How the log shows the arguments of each operation: ``{0}`` is the first one, ``{node0}`` the name of the
-node with that id, ``{rest}`` all but the first one, ``{grant}`` what a right is narrowed to. An operation
+node with that id, ``{rest}`` all but the first one, ``{grant}`` the scope of a right. An operation
 that is missing here shows none of its arguments, so that no secret gets into the log by mistake."""
 _NOT_GIVEN: Final = ["?"] * 6
 

@@ -11,7 +11,7 @@ RUNNING_A_GROUP_MAX: Final = 32
 """The maximum number of checks that a node has started and not finished: in total, and for one group."""
 
 Start = Callable[[], object]
-"""Starts one check."""
+"""A function that starts one check."""
 
 
 class CheckQueue:
@@ -19,7 +19,7 @@ class CheckQueue:
 
     def __init__(self) -> None:
         self._queued: Final[dict[int, dict[str, deque[Start]]]] = {}
-        """The waiting checks by group and user. Both dicts are in the order of the next turns."""
+        """The waiting checks, by group and then by user. In both dicts, the first key has the next turn."""
         self._running: Final[dict[int, int]] = {}
         """The number of running checks, by group."""
         self._running_total = 0
@@ -30,7 +30,7 @@ class CheckQueue:
         return len(users[user]) if users is not None and user in users else 0
 
     def add(self, group: int, user: str, start: Start, *, is_urgent: bool) -> None:
-        """Queues a check. An urgent one goes before the user's other checks for that group."""
+        """Queues a check. An urgent check goes before the user's other checks for that group."""
         queued = self._queued.setdefault(group, {}).setdefault(user, deque())
         if is_urgent:
             queued.appendleft(start)
@@ -60,6 +60,6 @@ class CheckQueue:
             start()
 
     def finished(self, group: int) -> None:
-        """Frees the place of a check that was running for this group."""
+        """Records that a running check of ``group`` has finished, so that another check may start."""
         self._running[group] -= 1
         self._running_total -= 1

@@ -52,7 +52,8 @@ CLOSING_TICKS: Final = 20
 """Closing the connections that lost rights is spread over about this many ticks, so that their clients do not
 all reconnect at once."""
 READ_ONLY: Final[dict[str, int]] = {
-    # None of these tells a session's id, since a client that knows it can release the session's locks.
+    # None of these operations reveals a session's id, since a client that knows the id can release the
+    # session's locks.
     **dict.fromkeys(
         ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces", "queues"),
         Right.READ,
@@ -98,7 +99,7 @@ class _Request:
 
 
 class AccessControl:
-    """Knows who the clients of this node are, and what they may do."""
+    """Tracks the rights of this node's client connections, and enforces them on every request."""
 
     def __init__(
         self, context: NodeContext, send_request: SendRequest, *, route: Route, audit: Audit, ask: Ask
@@ -149,7 +150,7 @@ class AccessControl:
 
     def opened(self, connection: int, caller: Caller) -> None:
         """Looks up the rights of a new connection's client, and stores them in a :class:`Guard`. Refuses the
-        connection if the client must authenticate, but is no valid user."""
+        connection if the client must authenticate, but is not a valid user."""
         guard = self.guards[connection] = Guard(connection, caller)
         self._update_rights(guard)
 
@@ -192,7 +193,7 @@ class AccessControl:
             audited.pop(origin)(Code.LOST)
 
     def withdrawn(self, node: NodeId, connection: int) -> None:
-        """Notes that ``node`` has cancelled the requests that it forwarded for its client ``connection``,
+        """Records that ``node`` has cancelled the requests that it forwarded for its client ``connection``,
         because the client has disconnected or lost a right. The requests that still wait here are dropped in
         this round."""
         self._withdrawn.add((node, connection))
@@ -316,7 +317,7 @@ class AccessControl:
                 audit_change(self._audit, caller, namespace, args, outcome_of(record, code))
 
         earlier = self._outbox.audited.get(origin)
-        if earlier is not None:  # The client uses a request id twice.
+        if earlier is not None:  # The client has reused a request id.
             earlier(Code.LOST)
         self._outbox.audited[origin] = answered
 

@@ -12,7 +12,8 @@ class Refusal(NamedTuple):
     name: str
     """The name of the primitive."""
     reason: str
-    """Says which right is missing. It contains the name, so only a client that may know the name gets it."""
+    """A message that says which right is missing. It contains the primitive's name, so it is sent only to a
+    client that may know that name."""
 
 
 class Decision:
@@ -24,7 +25,7 @@ class Decision:
 
 
 class Allow(Decision):
-    """Serve the request."""
+    """The access decision to serve the request."""
 
 
 class AllowAudited(Decision):
@@ -49,7 +50,7 @@ class AllowWithoutId(Decision):
 
 
 class Deny(Decision):
-    """Answer the client with an error code and a message."""
+    """The access decision to answer the client with an error code and a message."""
 
     def __init__(self, code: int, text: str = "", refusal: Refusal | None = None) -> None:
         super().__init__(refusal)
@@ -58,7 +59,8 @@ class Deny(Decision):
 
 
 class Reply(Decision):
-    """Send the client the catalog's answer, from which the names that it may not read were removed."""
+    """The access decision to send the client the catalog's answer, without the names that the client may not
+    read."""
 
     def __init__(self, answer: bytes, refusal: Refusal | None = None) -> None:
         super().__init__(refusal)

@@ -12,9 +12,9 @@ all renewals meanwhile would let a user keep a forbidden lock. Refusing them all
 their locks. So while a check is pending, the first of these rules that applies decides each renewal:
 
 1. If the user has lost no right lately, and the check is younger than ``GRACE_MS``, allow it.
-2. If this node's own replica can tell whether the holds are permitted, follow it. That needs no queue and no
-   leader, and is the usual case, since clients renew at the group's leader. The replica may be stale, so it
-   never ends a session or completes a check.
+2. If this node's own replica can tell whether the holds are permitted, follow its verdict. That needs no
+   queue and no leader, and is the usual case, since clients renew at the group's leader. The replica may be
+   stale, so it never ends a session or completes a check.
 3. If the user has lost no right lately, allow it. Also allow it if the session has passed a check on this
    connection since the loss, and only the shard map is new.
 4. Allow it only for ``GRACE_MS``, and only if the user's queue was short. So a flood gains no time.
@@ -61,10 +61,10 @@ ABANDONED_MS: Final = 60_000
 """A failed check is dropped if its session was not renewed for this long, unless its user has lost a right
 lately. Otherwise the checks of departed clients would fill the queue while a group is down."""
 CHECK_OPERATIONS: Final = frozenset(("session-holds", "session-end"))
-"""The admin operations that checks use. Any user can cause them, so they have limits of their own."""
+"""The admin operations that checks use. Any user can cause them, so they have their own limits."""
 
 Ask = Callable[[str, list[Any], Callable[[int, bytes], object]], object]
-"""Sends an admin request of this node itself to a group's leader."""
+"""A function that sends one of this node's own admin requests to a group's leader."""
 
 
 class _Check:
@@ -100,7 +100,7 @@ class _Attempt:
         self.ids: list[bytes] = []
         """The primitive ids in the current page of holds that are not checked yet."""
         self.following: bytes | None = None
-        """Where the next page begins; None after the last one."""
+        """The cursor at which the next page of holds begins; None after the last page."""
         self.lookups = 0
         """The number of id lookups in progress."""
         self.has_gaps = False
@@ -134,7 +134,8 @@ class HoldChecks:
         self._failed: Final[list[_Check]] = []
         self._retry_at_ms = 0
         self._strict_until_ms: dict[str, int] = {}
-        """For each user that has lost a right: by when all its sessions of that time have had to renew."""
+        """For each user that has lost a right: the time by which all its sessions from before the loss must
+        have renewed or expired. Until then, its renewals are checked strictly."""
         self._now_ms = 0
         self._node_guard: Final = Guard(-1, UNKNOWN_CALLER)
         """A guard that never closes, so that lookups continue after the client has disconnected."""

@@ -74,7 +74,7 @@ _WITHOUT_ID: Final[Decision] = AllowWithoutId()
 _NO_ID: Final = CATALOG_ID.to_bytes()
 _NO_LEADER: Final = encode_answer(Code.UNAVAILABLE, 0, b"this node cannot reach a leader of the group")
 _WATCH: Final = -1
-"""Stands for a watch where an operation's number is expected."""
+"""A placeholder operation number that stands for a watch."""
 
 
 class Rules:
@@ -223,7 +223,8 @@ class Rules:
         return self._primitive(id, needed, (part.type, part.op, is_query))
 
     def _absence(self, args: list[Any]) -> Decision:
-        """Checks the question whether a primitive is missing. It needs the right to read that primitive."""
+        """Checks access for a query that asks whether a primitive is absent. The query needs the right to
+        read that primitive."""
         if [type(item) for item in args] != [str, str, int]:
             return _MALFORMED
         subject = Subject(args[0], args[2], args[1])
@@ -266,7 +267,7 @@ class Rules:
         if answer[0] == Code.CONDITION or answer[0] == Code.BAD_REQUEST:
             return _ALLOW  # No primitive has the name.
         if answer[0] != Code.OK:
-            return Reply(answer)  # The group cannot answer at present.
+            return Reply(answer)  # The group cannot answer right now.
         existing = wanted._replace(type=decode_found(decode_answer(answer).result).type)
         if guard.right_for(existing):
             return _ALLOW
@@ -288,7 +289,9 @@ class Rules:
             may_ask = any(grant.touches(namespace, name) for grant in guard.grants)
         else:
             may_ask = any(grant.covers(namespace, grant.type, name) for grant in guard.grants)
-        if not may_ask:  # Also after the lookup: a right that ended meanwhile must not make a name seem free.
+        # Check this after the lookup too: a right that was revoked meanwhile must not make a name seem
+        # unused.
+        if not may_ask:
             refusal = refusal_of(guard, Subject(namespace, Type.CATALOG, name), Right.READ, operation)
             return Deny(Code.DENIED, refusal.reason, refusal)
         if answer is None:
@@ -304,7 +307,8 @@ class Rules:
         if guard.right_for(subject):
             return Reply(answer)
         refusal = refusal_of(guard, subject, Right.READ, operation)
-        # Without a leader, the group proves names with revision 0, and refuses those that are missing.
+        # Without a leader, a replica answers for an existing name with revision 0, and refuses a missing
+        # name. A hidden name must get that same refusal.
         return Reply(encode_answer(Code.CONDITION, revision, b"") if revision else _NO_LEADER, refusal)
 
     def _visible_page(self, request: Query, revision: int, page: bytes) -> Decision:

@@ -26,7 +26,7 @@ class Cause:
     RIGHT: Final = "right"
     CERTIFICATE: Final = "certificate"
     NO_NEWS: Final = "no news"
-    """This node cannot verify the caller at present. Another node may be able to."""
+    """This node cannot verify the caller right now. Another node may be able to."""
     CROWDED: Final = "crowded"
     LATE: Final = "late"
 

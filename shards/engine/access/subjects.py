@@ -1,7 +1,7 @@
 """Resolves a primitive's id to its namespace, type and name. These never change, so they are cached.
 
-For the same reason any replica that knows an id may resolve it, however stale it is. So a check of rights
-needs no quorum in the name's group. Only the leader can tell that an id is unused.
+Because they never change, any replica that knows an id may resolve it, however stale it is. So a check of
+rights needs no quorum in the name's group. Only the leader can tell that an id is unused.
 """
 
 from __future__ import annotations
